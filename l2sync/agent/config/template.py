@@ -42,6 +42,8 @@ def configuration_text(
     }
     for name, keys in (settings or {}).items():
         tables.setdefault(name, {}).update(keys)
+    if not interface and tables["cluster"].get("transport") == "udp":
+        del tables["cluster"]["interface"]
     parts = [_table(f"[{name}]", keys) for name, keys in tables.items()]
     for name, path in trees:
         parts.append(

@@ -1,4 +1,4 @@
-"""`l2sync service enable`: set up and start the gate, workloads or a witness."""
+"""`l2sync service enable`: set up and start the agent, the gate, workloads or a witness."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import click
 from msgspec.structs import replace
 
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.file import Config
 from l2sync.base.addresses import is_loopback
 from l2sync.cli.base.connection import agent
@@ -20,12 +21,14 @@ from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.gate_settings import require_gate_packages
 from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import FILE, choice
+from l2sync.cli.setup.check import checked_config
+from l2sync.cli.setup.config_edit import Value
+from l2sync.cli.setup.socket_unit import apply_socket
 from l2sync.schema.quorum import QuorumInfo, QuorumStatusQuery
 
-from .config_edit import Value
 from .engine_setup import check_engines, prepare_engines, verify_polkit, workload_users
 from .gate_account import create_account
-from .gate_setup import check_gate, load_host, start_gate
+from .gate_setup import check_gate, load_host, reload_agent, require_no_first_merge, start_gate
 from .unit_control import (
     AGENT,
     GATE,
@@ -52,6 +55,24 @@ def enable() -> None:
     They change only the keys that they print: comments, order, owner and line ends of the configuration stay, and a
     file with a fault is left alone. A service is restarted only if a reload can't apply the change.
     """
+
+
+@enable.command("agent")
+def enable_agent() -> None:
+    """Enable the agent, and apply a change of `transport` or `port`.
+
+    The agent may open no IP socket itself. This command has systemd open its UDP port, or close it.
+    """
+    with changing_services():
+        require_units(AGENT)
+        config, _ = checked_config(DEFAULT_CONFIG, with_socket_unit=False)
+        require_no_first_merge(config)
+        apply_socket(config.cluster)
+        enable_unit(AGENT)
+        if not start_unit(AGENT):
+            reload_agent(config)
+        port = f"UDP port {config.cluster.port}" if config.cluster.uses_udp else "no UDP port"
+        say(f"the agent runs, and listens on {port}")
 
 
 @enable.command()

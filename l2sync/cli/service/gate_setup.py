@@ -22,12 +22,13 @@ from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_settings import parse_gate_settings, read_gate_settings, read_overlay_settings
 from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import systemctl
+from l2sync.cli.setup.config_edit import Changes, assignment, edit_file
 from l2sync.cli.setup.gate_service import gate_configuration
+from l2sync.cli.setup.socket_unit import prepare_socket
 from l2sync.schema.requests import ReloadQuery
 from l2sync.system.listeners import absent_addresses
 
 from . import gate_account
-from .config_edit import Changes, assignment, edit_file
 from .unit_control import (
     AGENT,
     GATE,
@@ -67,13 +68,19 @@ def check_gate(config: Config, settings: GateSettings) -> None:
         settings.client_tls()
     except SettingsError as error:
         raise Failure(str(error), Code.CONFIG) from None
+    require_no_first_merge(config)
+
+
+def require_no_first_merge(config: Config) -> None:
+    """Raises Failure if starting the agent would merge files that nobody has previewed."""
     if is_active(AGENT) or _has_entries(config.node.state_dir):
         return
     if filled := [tree for tree in config.trees if _has_entries(tree.path)]:
+        start = "l2sync init --start" if config.cluster.uses_udp else "systemctl enable --now l2sync"
         lines = [
             f"the agent has never run, and its first start merges {filled[0].path} with the other hosts' files",
             f"to see what that changes: l2sync join --preview {filled[0].name}",
-            "then start it, and repeat this command: systemctl enable --now l2sync",
+            f"then start it, and repeat this command: {start}",
         ]
         raise Failure(lines)
 
@@ -114,6 +121,7 @@ def start_gate(config: Config, changes: Changes) -> str:
     config, settings = load_host()
     gate_account.grant_access(config)
     if not is_active(AGENT):
+        prepare_socket(config)
         enable_unit(AGENT)
     if not start_unit(AGENT, "" if _socket_is_current(config) else "to apply control_group") and changed:
         reload_agent(config)

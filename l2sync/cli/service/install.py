@@ -5,16 +5,20 @@ from __future__ import annotations
 import subprocess
 import sys
 import sysconfig
+from contextlib import suppress
 from pathlib import Path
 
 import click
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
+from l2sync.agent.config.errors import ConfigError
+from l2sync.agent.config.file import load_config
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.gate_settings import require_gate_packages
 from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import systemctl, unit_properties
 from l2sync.cli.setup.harden import allow_mounts_in_homes
+from l2sync.cli.setup.socket_unit import prepare_socket
 from l2sync.system.shared_files import PACKAGE, shared_directory
 
 from .environment import Environment
@@ -53,6 +57,8 @@ def install() -> None:
     if environment.paths_in_homes():
         allow_mounts_in_homes()
     systemctl("daemon-reload")
+    with suppress(ConfigError):  # there may be none yet
+        prepare_socket(load_config(DEFAULT_CONFIG))
     _create_users_and_restart([path for path in paths if path.parent == SYSUSERS], running)
 
     say(f"the services run {environment.program}")

@@ -9,12 +9,11 @@ from pathlib import Path
 
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say
+from l2sync.cli.setup.config_edit import Changes, assignment, edit_file
 from l2sync.gate.http.settings import HttpSettings
 from l2sync.system.replace_file import replace_file
 from l2sync.system.settings import SettingsError
 from l2sync.witness.settings import DEFAULT_FILE, WitnessSettings, load_witness_settings, parse_witness_settings
-
-from .config_edit import Changes, assignment, edit_file
 
 TOKEN_FILE = Path("/etc/l2sync/gate.token")
 """The unit passes this file to the service as a credential."""

@@ -22,6 +22,8 @@ from l2sync.hooks.settings import hook_faults, load_hooks
 from .gate_service import gate_service_faults
 from .host_checks import host_faults
 from .late_checks import address_faults
+from .socket_unit import is_for_service
+from .udp_checks import socket_unit_faults
 
 
 @click.command()
@@ -41,6 +43,7 @@ def check(config: Path, as_json: bool) -> None:
     missing, so that the slower data path in Python runs.
 
     On each file system of a tree, it tries the test for open files with a scratch file, and warns if that fails.
+    For UDP, it warns of names in `peers` that are unknown, and of a port that is taken or that systemd does not open.
     """
     if as_json:
         _check_for_programs(config)
@@ -48,8 +51,9 @@ def check(config: Path, as_json: bool) -> None:
     checked, warnings = checked_config(config)
     names = ", ".join(tree.name for tree in checked.trees)
     found = "no faults that stop the agent, but see the warnings" if warnings else "no faults"
-    interfaces = " and ".join(checked.cluster.interfaces) or "no interface"
-    say(f"{config}: cluster {checked.cluster.name} on {interfaces}, trees {names}: {found}")
+    ports = [f"UDP port {checked.cluster.port}"] * checked.cluster.uses_udp
+    links = " and ".join([*checked.cluster.ethernet_interfaces, *ports]) or "no interface"
+    say(f"{config}: cluster {checked.cluster.name} on {links}, trees {names}: {found}")
     for tree in checked.trees:
         say(f"  {tree.name}: {trust_of(checked, tree)}")
     say(f"  data path: {native.DATA_PATH}")
@@ -61,14 +65,15 @@ def check(config: Path, as_json: bool) -> None:
             say("  no hook can be started before its fault is mended")
 
 
-def _looked_at(file: Path) -> tuple[Config | None, Sequence[Fault]]:
+def _looked_at(file: Path, with_socket_unit: bool = True) -> tuple[Config | None, Sequence[Fault]]:
     """Load a configuration. Returns it, or None if it is invalid, and all faults of it and of this host."""
     try:
         config = load_config(file)
     except ConfigError as error:
         return None, [*error.faults, *gate_faults(file)]
     of_gate = [*gate_faults(file), *address_faults(file), *gate_service_faults(config)]
-    return config, [*host_faults(config), *of_gate, *hook_faults(config)]
+    of_socket = socket_unit_faults(config) if with_socket_unit and is_for_service(config) else ()
+    return config, [*host_faults(config), *of_socket, *of_gate, *hook_faults(config)]
 
 
 def _check_for_programs(file: Path) -> None:
@@ -84,12 +89,12 @@ def _check_for_programs(file: Path) -> None:
         raise click.exceptions.Exit(Code.NO)
 
 
-def checked_config(file: Path) -> tuple[Config, int]:
+def checked_config(file: Path, with_socket_unit: bool = True) -> tuple[Config, int]:
     """Load a configuration that this host can run. Returns it with the number of warnings, which go to standard error.
 
-    Raises Failure with all faults.
+    Raises Failure with all faults. ``with_socket_unit``: False if the caller is about to update that unit.
     """
-    config, faults = _looked_at(file)
+    config, faults = _looked_at(file, with_socket_unit)
     warnings = [fault for fault in faults if not fault.fatal]
     for fault in warnings:
         say(f"warning: {fault}", err=True)

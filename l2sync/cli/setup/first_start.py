@@ -13,6 +13,7 @@ from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import Config, TreeSection
 from l2sync.agent.host.key_steps import check_of
 from l2sync.agent.preview import CannotPreview, Preview, has_index, preview
+from l2sync.base.peer_address import parse_peer
 from l2sync.cli.base.agent_status import ask_status
 from l2sync.cli.base.connection import agent
 from l2sync.cli.base.exit_codes import Code, Failure
@@ -26,11 +27,13 @@ from .invite import running_keys
 from .join import preview_lines
 from .terminal import ask_terminal
 from .tree_roots import has_files
+from .udp_plan import SWITCH_TO_UDP
 
 UNIT = "l2sync.service"
 POLL_S = 0.25
 SETTLE_S = 5.0
 """How long a transfer or a problem must last before it is the result. Most first syncs end sooner."""
+_MAX_SHOWN_PEERS = 5
 _REPEAT = "and repeat this command"
 
 
@@ -83,7 +86,7 @@ def _preview(config: Config, tree: TreeSection, invited: bool, timeout_s: float)
                 say(f"no preview: {error}")
                 return None
             if time.monotonic() >= deadline:
-                lines = [f"{tree.name} can't be compared: {error}", f"Nothing was changed. {_checklist(config)}"]
+                lines = [f"{tree.name} can't be compared: {error}", "Nothing was changed.", *_checklist(config)]
                 raise Failure(lines, Code.TIMEOUT) from None
         time.sleep(4 * POLL_S)
 
@@ -136,7 +139,7 @@ def judge(config: Config, status: Status, invited: bool) -> str:
         raise Failure(lines)
     if invited and not status.attendance.here:
         cause = status.attendance.alone_cause or f"no host of the cluster {config.cluster.name} answers"
-        raise Failure([f"the agent runs, and keeps trying, but {cause}", _checklist(config)], Code.TIMEOUT)
+        raise Failure([f"the agent runs, and keeps trying, but {cause}", *_checklist(config)], Code.TIMEOUT)
     if status.in_sync:
         return ""
     if invited and not any(map(_is_transferring, status.trees)):
@@ -159,9 +162,18 @@ def _is_transferring(tree: TreeInfo) -> bool:
     return tree.progress is not None and tree.progress.done > 0
 
 
-def _checklist(config: Config) -> str:
-    interfaces = " or ".join(config.cluster.interfaces)
-    return (
-        f"Does l2sync run on the inviting host, and is {interfaces} on its Ethernet segment? "
-        "Routers and most cloud networks don't pass the frames."
-    )
+def _checklist(config: Config) -> list[str]:
+    cluster = config.cluster
+    if not cluster.uses_udp:
+        return [
+            f"Does l2sync run on the inviting host, and is {' or '.join(cluster.interfaces)} on its Ethernet segment?",
+            f"Routers and most cloud networks pass no raw frames. To use UDP, run this on that host, {_REPEAT}:",
+            f"    {SWITCH_TO_UDP}",
+        ]
+    peers = [parse_peer(peer, cluster.port) for peer in cluster.peers]
+    ports = " or ".join(map(str, sorted({peer.port for peer in peers} or {cluster.port})))
+    tried = ", ".join(map(str, peers[:_MAX_SHOWN_PEERS])) + ", ..." * (len(peers) > _MAX_SHOWN_PEERS)
+    return [
+        f"Does l2sync run on the inviting host, and is UDP port {ports} open in its firewall and security group?",
+        f"Tried: {tried or 'multicast'}. If that host has another address, as behind NAT, add: --peer ADDRESS",
+    ]

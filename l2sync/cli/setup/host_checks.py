@@ -34,11 +34,12 @@ from l2sync.link.ethernet.interfaces import (
 from l2sync.system.installation import BUILD_PACKAGES
 
 from .harden import unit_faults
+from .host_addresses import LOCAL_INTERFACES
 from .installed_unit import lease_faults
 from .late_checks import mount_faults
 from .lease_checks import tree_lease_faults
+from .udp_checks import udp_faults
 
-_LOCAL = ("veth", "docker", "br-", "virbr", "vnet", "tap", "ifb", "dummy")
 _CAPABILITIES = {
     "CAP_CHOWN": (0, True, "files cannot get their owners"),
     "CAP_DAC_OVERRIDE": (1, True, "files of other users cannot be read and written"),
@@ -70,6 +71,7 @@ def host_faults(config: Config) -> list[Fault]:
     found += _data_path_faults()
     found += unit_faults(config)
     found += lease_faults()
+    found += udp_faults(config)
     return found
 
 
@@ -89,7 +91,7 @@ def likely_interfaces() -> list[str]:
     A port of a bridge or bond is replaced by its master.
     """
     found = _read_ethernet_interfaces()
-    candidates = [one for one in found if not one.name.startswith(_LOCAL)]
+    candidates = [one for one in found if not one.name.startswith(LOCAL_INTERFACES)]
     physical = [one for one in candidates if one.kind in ("", "dsa")]
     names = {receiving_interface(one).name for one in physical or candidates}
     if OVS_DATAPATH in names:  # the kernel doesn't know which of its bridges a port belongs to
@@ -103,12 +105,17 @@ def _read_ethernet_interfaces() -> list[Interface]:
 
 def _interface_faults(config: Config, name: str) -> Iterator[Fault]:
     key, interface = "cluster.interface", read_interface(name)
-    if interface is None or not interface.ethernet:
+    needs_ethernet = name in config.cluster.ethernet_interfaces
+    if interface is None and not needs_ethernet:
+        reason = f"there is no interface {name}, so only unicast is used"
+        yield Fault(config.file, key, reason, f"interfaces here: {', '.join(interface_names())}", fatal=False)
+        return
+    if interface is None or (needs_ethernet and not interface.ethernet):
         reason = f"there is no interface {name}" if interface is None else f"{name} is not an Ethernet interface"
         yield Fault(config.file, key, reason, f"Ethernet interfaces here: {', '.join(ethernet_interfaces()) or 'none'}")
         return
     if (fault := port_fault(name)) is not None:
-        yield Fault(config.file, key, *fault)
+        yield Fault(config.file, key, *fault, fatal=needs_ethernet)
     if not interface.up:
         yield Fault(config.file, key, f"{name} is down", f"ip link set {quote(name)} up", fatal=False)
     elif not interface.carrier:
@@ -120,6 +127,8 @@ def _interface_faults(config: Config, name: str) -> Iterator[Fault]:
 def _capability_faults(config: Config) -> Iterator[Fault]:
     held = effective_capabilities()
     for name, (bit, needed, why) in _CAPABILITIES.items():
+        if name == "CAP_NET_RAW" and not config.cluster.ethernet_interfaces:
+            continue
         if not held >> bit & 1:
             remedy = "run as root, or add it to the service's CapabilityBoundingSet"
             yield Fault(f"process {os.getpid()}", name, f"this capability is missing: {why}", remedy, fatal=needed)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import grp
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -31,13 +31,16 @@ class HostPlan:
     allow_identity: bool
     privileged: bool
     invitation: Invitation | None
+    udp_keys: Mapping[str, Value]
+    """Empty for raw Ethernet. They are no `differences`, since `init` changes them in an existing file."""
 
     def text(self) -> str:
         """The configuration file, once all required values are there."""
-        assert self.cluster and self.key_file and self.interfaces
+        assert self.cluster and self.key_file
         settings: dict[str, dict[str, Value]] = {}
         if self.invitation is not None and self.invitation.ethertype != DEFAULT_ETHERTYPE:
             settings["cluster"] = {"ethertype": self.invitation.ethertype}
+        settings.setdefault("cluster", {}).update(self.udp_keys)
         if _has_group(CONTROL_GROUP):
             settings["node"] = {"control_group": CONTROL_GROUP}
         tree_settings = {name: self._tree_settings(name) for name, _ in self.trees}
@@ -47,7 +50,7 @@ class HostPlan:
         return configuration_text(
             self.cluster,
             str(self.key_file),
-            self.interfaces if len(self.interfaces) > 1 else self.interfaces[0],
+            self.interfaces[0] if len(self.interfaces) == 1 else self.interfaces,
             self.node,
             self.trees,
             settings=settings,

@@ -10,16 +10,19 @@ from dataclasses import replace
 from pathlib import Path
 
 import click
+import msgspec
 
 from l2sync.agent.config.ambiguities import ambiguities
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_KEY_FILE
 from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.file import Config, load_config, parse_config
+from l2sync.agent.config.file import ClusterSection, Config, load_config, parse_config
 from l2sync.agent.config.home_paths import expand_home
 from l2sync.agent.config.host_identity import identity_faults
 from l2sync.agent.host.join_marks import clear_invited, mark_invited
 from l2sync.agent.host.key_file import read_keys, write_key
+from l2sync.agent.host.passed_socket import APPLY_COMMAND
 from l2sync.agent.preview import has_index
+from l2sync.base.peer_address import DEFAULT_UDP_PORT
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import printable, say
 from l2sync.cli.base.parameters import FILE, Duration, HomePath
@@ -27,14 +30,19 @@ from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.system.replace_file import replace_file
 
 from .check import checked_config
+from .config_edit import Changes, assignment, edit_file
 from .first_start import confirm_merge, report, require_previewable, require_service, start_service
 from .harden import DROP_IN, drop_in, write_drop_in
+from .host_addresses import udp_interfaces
 from .host_checks import ethernet_interfaces, has_interface, likely_interfaces
 from .host_plan import HostPlan, invited_trees
 from .invitation import END, Invitation, InvitationError, parse_invitation
+from .invite import running_status
 from .next_steps import on_other_hosts, to_join_instead, what_next
+from .socket_unit import apply_socket, prepare_socket
 from .terminal import ask_terminal
 from .tree_roots import make_directories, prepare_root
+from .udp_plan import NEW_CLUSTER, PeerParameter, UdpPlan, changed_keys, udp_plan
 
 MAX_INVITATION = 16 << 20
 CONFIG_MODE = 0o644
@@ -45,8 +53,20 @@ CONFIG_MODE = 0o644
 @click.option("--config", type=FILE, default=DEFAULT_CONFIG, show_default=True, help="The file to write.")
 @click.option("--key-file", type=FILE, help=f"The key file; created if missing (default: {DEFAULT_KEY_FILE}).")
 @click.option("--cluster", metavar="NAME", help="The cluster's name, the same on all hosts.")
+@click.option("--interface", "interfaces", multiple=True, metavar="IF", help="A network interface to the other hosts.")
+@click.option("--udp", is_flag=True, help="Use UDP instead of raw Ethernet: for clouds, routers and VPNs.")
 @click.option(
-    "--interface", "interfaces", multiple=True, metavar="IF", help="An Ethernet interface to the other hosts."
+    "--peer",
+    "peers",
+    type=PeerParameter(),
+    multiple=True,
+    help="A host to call over UDP, besides those of an invitation. May be repeated.",
+)
+@click.option(
+    "--port",
+    type=click.IntRange(1, 0xFFFF),
+    metavar="N",
+    help=f"This host's UDP port (default: the inviting host's, or {DEFAULT_UDP_PORT}).",
 )
 @click.option("--node", metavar="NAME", help="This node's name (default: the host name).")
 @click.option(
@@ -80,6 +100,9 @@ def init(
     key_file: Path | None,
     cluster: str | None,
     interfaces: Sequence[str],
+    udp: bool,
+    peers: Sequence[str],
+    port: int | None,
     node: str | None,
     trees: Sequence[str],
     invite: str | None,
@@ -96,11 +119,17 @@ def init(
         l2sync init --cluster web --tree www=/srv/www --start      # first host
         ssh web1 l2sync invite | l2sync init --invite - --start    # each other one
 
+    If the hosts share no Ethernet segment, as in most clouds, add --udp on the first one.
+
     On a terminal, the command asks for missing options. Without --start, it lists the next steps.
     \f
     Without a terminal, it chooses the interface if there is only one. It never replaces a key, and refuses an existing
     configuration. With --start or --invite, it keeps one that agrees with the options, so the command can be repeated
     after a failure. Repeated with --privileged, it adds that setting to a file that nobody has edited.
+
+    --peer and --port imply --udp. With --start or --invite, all three also change an existing configuration, as does an
+    invitation while no other host is online. Invitations pass the peers on, so a first host behind NAT gives its own
+    public address as --peer. If several interfaces could lead to the other hosts, multicast needs --interface.
 
     Where a tenth of a tree's file system is less than the default of `keep_versions_size`, it sets that.
 
@@ -125,18 +154,21 @@ def init(
     if start:
         require_service()
     key_file = key_file and key_file.absolute()
-    plan = HostPlan(key_file, cluster, interfaces, node, named, allow_identity, privileged, invitation)
+    plan = HostPlan(key_file, cluster, interfaces, node, named, allow_identity, privileged, invitation, {})
+    network = udp_plan(udp, peers, port, invitation)
     if os.path.lexists(config):
         parsed, text = _reconcile(config, plan, repeatable=start or invitation is not None)
+        parsed, edits = _reconcile_udp(parsed, network)
     else:
-        text = _completed(plan).text()
-        parsed = _judged(text, config, harden)
-    _set_up(parsed, text, invitation, harden=harden, start=start, ask=not yes, timeout_s=timeout)
+        text = _completed(plan, network.applied_to(NEW_CLUSTER)).text()
+        parsed, edits = _judged(text, config, harden), {}
+    _set_up(parsed, text, edits, invitation, harden=harden, start=start, ask=not yes, timeout_s=timeout)
 
 
 def _set_up(
     config: Config,
     text: str | None,
+    edits: Changes,
     invitation: Invitation | None,
     *,
     harden: bool,
@@ -144,7 +176,7 @@ def _set_up(
     ask: bool,
     timeout_s: float,
 ) -> None:
-    """Change the host. ``text``: of the configuration, unless the file stays. Raises Failure."""
+    """Change the host. ``text``: of the configuration, unless the file stays. ``edits``: to it. Raises Failure."""
     key_file, invited = Path(config.cluster.key_file), invitation is not None
     # A new key would cut off a configured host whose key is lost. The check says what to do instead.
     wrote_key = (text is not None or invited) and _provide_key(key_file, invitation)
@@ -155,7 +187,7 @@ def _set_up(
         if start and not new_cluster:
             confirm_merge(config, invited, wrote_key, ask, timeout_s)
         _mark_joining(config, invited, wrote_key)
-        _write_config(config, text)
+        _write_config(config, text, edits)
     except BaseException:
         if wrote_key:
             key_file.unlink()
@@ -171,11 +203,13 @@ def _set_up(
         if (start or invited) and not has_index(config, tree):
             prepare_root(tree, roots.get(tree.name), joining=not new_cluster)
     if not start:
+        prepare_socket(config)
         _warn(config)
         say(what_next(config, first=new_cluster, invited=invited))
         return
-    checked_config(Path(config.file))
-    start_service(restart=text is not None or wrote_key or harden)
+    checked_config(Path(config.file), with_socket_unit=False)
+    apply_socket(config.cluster)
+    start_service(restart=text is not None or bool(edits) or wrote_key or harden)
     status = report(config, invited, new_cluster, timeout_s)
     if not status.attendance.here:
         say(on_other_hosts(config))
@@ -227,15 +261,20 @@ def _pasted() -> Iterator[bytes]:
             return
 
 
-def _completed(plan: HostPlan) -> HostPlan:
+def _completed(plan: HostPlan, network: ClusterSection) -> HostPlan:
     """Ask for the values that are missing. Raises UsageError if nobody can be asked."""
     return replace(
         plan,
         key_file=plan.key_file or Path(DEFAULT_KEY_FILE),
         cluster=plan.cluster or _ask("--cluster", "Name of the cluster, the same on all hosts", "cluster"),
-        interfaces=plan.interfaces or [_ask_interface(piped=plan.invitation is not None)],
+        interfaces=plan.interfaces or _choose_interfaces(network, piped=plan.invitation is not None),
         trees=plan.trees or [_ask_tree()],
+        udp_keys=changed_keys(NEW_CLUSTER, network),
     )
+
+
+def _choose_interfaces(network: ClusterSection, piped: bool) -> list[str]:
+    return [_ask_interface(piped)] if "ethernet" in network.transports else udp_interfaces(network.peers)
 
 
 def _reconcile(file: Path, plan: HostPlan, repeatable: bool) -> tuple[Config, str | None]:
@@ -252,9 +291,26 @@ def _reconcile(file: Path, plan: HostPlan, repeatable: bool) -> tuple[Config, st
     if plan.privileged and plan.cluster and plan.trees:
         plan = replace(plan, key_file=plan.key_file or Path(config.cluster.key_file))
         plan = replace(plan, interfaces=plan.interfaces or config.cluster.interfaces)
+        plan = replace(plan, udp_keys=changed_keys(NEW_CLUSTER, config.cluster))
         if file.read_text(errors="replace") == replace(plan, privileged=False).text():
             return parse_config(plan.text(), str(file)), plan.text()
     raise Failure([refusal, f"It differs in: {', '.join(differences)}"])
+
+
+def _reconcile_udp(config: Config, plan: UdpPlan) -> tuple[Config, Changes]:
+    """Apply the UDP settings to an existing configuration. Returns it, and the edits of its file. Raises Failure."""
+    old, new = config.cluster, plan.applied_to(config.cluster)
+    if new != old and (status := running_status(config)) and status.attendance.here:
+        new = replace(plan, invited=None).applied_to(old)  # it has joined already
+        if new.transports != old.transports:
+            raise Failure(
+                [
+                    "with UDP alone, this host would lose the others that are online. To add UDP, on each host:",
+                    f'set transport = ["ethernet", "udp"] under [cluster] in {config.file}, and run {APPLY_COMMAND}',
+                ]
+            )
+    edits = {f"cluster.{key}": value for key, value in changed_keys(old, new).items()}
+    return msgspec.structs.replace(config, cluster=new), edits
 
 
 def _judged(text: str, file: Path, harden: bool) -> Config:
@@ -299,14 +355,27 @@ def _provide_key(file: Path, invitation: Invitation | None) -> bool:
     return False
 
 
-def _write_config(config: Config, text: str | None) -> None:
-    file, interfaces = Path(config.file), config.cluster.interfaces
-    if text is None:
+def _write_config(config: Config, text: str | None, edits: Changes) -> None:
+    file = Path(config.file)
+    if text is not None:
+        with _writing(file):
+            replace_file(file, text.encode(), CONFIG_MODE)
+        say(f"wrote {file} for {_links(config.cluster)}")
+    elif not edits:
         say(f"kept {file}")
-        return
-    with _writing(file):
-        replace_file(file, text.encode(), CONFIG_MODE)
-    say(f"wrote {file} for the interface{'s' * (len(interfaces) > 1)} {' and '.join(interfaces)}")
+    if edits:
+        try:
+            edit_file(file, edits, lambda edited: parse_config(edited, config.file))
+        except ConfigError as error:
+            raise Failure(error.lines, Code.CONFIG) from None
+        say([f"set {assignment(key, value)} in {file}" for key, value in edits.items()])
+
+
+def _links(cluster: ClusterSection) -> str:
+    interfaces = f"the interface{'s' * (len(cluster.interfaces) > 1)} {' and '.join(cluster.interfaces)}"
+    if not cluster.uses_udp:
+        return interfaces
+    return f"UDP port {cluster.port}" + (f" and {interfaces}" if cluster.interfaces else ", without multicast")
 
 
 @contextlib.contextmanager

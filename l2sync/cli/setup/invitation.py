@@ -16,6 +16,7 @@ import msgspec
 
 from l2sync.agent.config.file import DEFAULT_ETHERTYPE
 from l2sync.agent.config.template import Value
+from l2sync.base.peer_address import parse_peer
 from l2sync.base.text import decode_text, plain_spaces
 from l2sync.frames import KEY_SIZE
 
@@ -71,6 +72,20 @@ class InvitedTree(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     root: RootAttributes | None = None
 
 
+class InvitedUdp(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The inviting host's transports and port, and the addresses of members, its own first."""
+
+    transports: tuple[Literal["ethernet", "udp"], ...]
+    port: Annotated[int, msgspec.Meta(ge=1, le=0xFFFF)]
+    peers: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        if sorted(self.transports) not in (["udp"], ["ethernet", "udp"]):
+            raise ValueError("UDP must be among the transports, and none may be named twice")
+        for peer in self.peers:
+            parse_peer(peer)
+
+
 class Invitation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A cluster's name, keys and trees. The first key encrypts."""
 
@@ -78,6 +93,8 @@ class Invitation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     keys: Annotated[dict[_KeyId, _Key], msgspec.Meta(min_length=1)]
     trees: Annotated[tuple[InvitedTree, ...], msgspec.Meta(min_length=1)]
     ethertype: int = DEFAULT_ETHERTYPE
+    udp: InvitedUdp | msgspec.UnsetType = msgspec.UNSET
+    """Left out for raw Ethernet, because 0.2.0 refuses fields that it does not know."""
 
 
 def format_invitation(invitation: Invitation) -> list[str]:

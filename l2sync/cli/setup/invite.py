@@ -5,35 +5,53 @@ from __future__ import annotations
 import os
 import socket
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import click
+import msgspec
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.file import Config, TreeSection, load_config
+from l2sync.agent.config.file import MAX_PEERS, Config, TreeSection, load_config
 from l2sync.agent.host.key_file import read_keys
 from l2sync.agent.host.key_steps import check_of, load_steps
+from l2sync.agent.host.known_peers import KNOWN_PEERS
+from l2sync.base.addresses import is_loopback
+from l2sync.base.formats import LaterFormat
+from l2sync.base.peer_address import parse_peer
 from l2sync.cli.base.agent_status import ask_status
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import FILE
 from l2sync.client.blocking import PROBE_S, Client
 from l2sync.client.errors import AgentError
+from l2sync.schema.status import Status
 
-from .invitation import Invitation, InvitedTree, SharedSettings, format_invitation
+from .host_addresses import own_addresses
+from .invitation import Invitation, InvitedTree, InvitedUdp, SharedSettings, format_invitation
 from .next_steps import invitation_line
 from .tree_roots import root_attributes
+from .udp_plan import SWITCH_TO_UDP, PeerParameter
 
 _NOT_PASSED_ON = ("allow_identity", "privileged", "devices", "cross_mounts", "max_delete_percent")
 """Settings that the new host may need too, but that give rights or lower a guard. Its administrator decides."""
+_MAX_FOUND = 8
+"""Limits own addresses, and remembered ones, in an invitation: they stay in the new host's configuration."""
 
 
 @click.command()
 @click.option("--config", type=FILE, default=DEFAULT_CONFIG, show_default=True, metavar="F", help="The configuration.")
 @click.option("--force", is_flag=True, help="Print it on a terminal too, for pasting or under ssh -t.")
-def invite(config: Path, force: bool) -> None:
+@click.option(
+    "--address",
+    "addresses",
+    type=PeerParameter(),
+    multiple=True,
+    help="For UDP: this host's public address or name, if it is behind NAT. May be repeated.",
+)
+def invite(config: Path, force: bool, addresses: Sequence[str]) -> None:
     """Print an invitation: the cluster's name, key and trees, for `l2sync init --invite` on a new host.
 
     An invitation is as secret as the cluster key. On the new host, run:
@@ -42,7 +60,8 @@ def invite(config: Path, force: bool) -> None:
         ssh web1 l2sync invite | l2sync init --invite - --start
     \f
     It also has `ethertype`, and for each tree `owners`, `conflicts`, `tombstone_days`, `ignore`, `ignore_file`,
-    `brake_ignore`, and the owner and mode of its root. It has no other settings, and no hooks.
+    `brake_ignore`, and the owner and mode of its root. For UDP it has `transport`, `port`, this host's addresses (or
+    those of --address), its `peers`, and the addresses of up to eight members. It has no other settings, and no hooks.
 
     During a key rotation it has all keys that count, but none that a setting of the quorum has dropped. The command
     fails if the key file has changed since the running agent read it.
@@ -67,16 +86,39 @@ def invite(config: Path, force: bool) -> None:
     if omitted := ", ".join(_omitted(loaded)):
         say(f"l2sync: not in the invitation; set on the new host if it needs them: {omitted}", err=True)
     trees = tuple(map(_invited, loaded.trees))
-    say(format_invitation(Invitation(loaded.cluster.name, keys, trees, loaded.cluster.ethertype)))
+    if addresses and not loaded.cluster.uses_udp:
+        raise click.UsageError(f"--address is for UDP, which this host does not use; to switch: {SWITCH_TO_UDP}")
+    udp = _invited_udp(loaded, addresses) if loaded.cluster.uses_udp else msgspec.UNSET
+    say(format_invitation(Invitation(loaded.cluster.name, keys, trees, loaded.cluster.ethertype, udp)))
+
+
+def _invited_udp(config: Config, addresses: Sequence[str]) -> InvitedUdp:
+    cluster = config.cluster
+    own = addresses or list(own_addresses(cluster.interfaces))[:_MAX_FOUND]
+    peers = [parse_peer(peer, cluster.port) for peer in (*own, *cluster.peers)]
+    with suppress(OSError, ValueError, LaterFormat):
+        peers += map(parse_peer, (KNOWN_PEERS.load(Path(config.node.state_dir)) or [])[:_MAX_FOUND])
+    # Loopback and link-local addresses mean something else on another host.
+    usable = [str(peer) for peer in peers if not is_loopback(peer.host) and not peer.host.lower().startswith("fe80:")]
+    if not usable:
+        say("l2sync: the invitation has no address, so it needs multicast; to give one: --address HOST", err=True)
+    transports = (cluster.transport,) if isinstance(cluster.transport, str) else cluster.transport
+    return InvitedUdp(transports, cluster.port, tuple(dict.fromkeys(usable))[:MAX_PEERS])
+
+
+def running_status(config: Config) -> Status | None:
+    """The status of the running agent; None if none answers."""
+    try:
+        with Client(Path(config.node.control_socket), PROBE_S) as client:
+            return ask_status(client)
+    except AgentError:
+        return None
 
 
 def running_keys(config: Config) -> list[tuple[int, str]]:
     """The id and check value of each key of the running agent, the active one first. Empty if no agent answers."""
-    try:
-        with Client(Path(config.node.control_socket), PROBE_S) as client:
-            return [(key.id, key.check) for key in ask_status(client).node.keys]
-    except AgentError:
-        return []
+    status = running_status(config)
+    return [(key.id, key.check) for key in status.node.keys] if status else []
 
 
 def _require_keys_in_use(config: Config, keys: dict[int, bytes]) -> None:

@@ -73,7 +73,8 @@ def join(preview: bool, tree: str, config: Path, everything: bool, as_json: bool
         say_json(msgspec.json.encode(_as_data(found)), indent=2)
     else:
         say(preview_lines(found, None if everything else _FEW))
-        say("Nothing was changed. To merge the trees, start the agent: systemctl enable --now l2sync")
+        start = "l2sync init --start" if loaded.cluster.uses_udp else "systemctl enable --now l2sync"
+        say(f"Nothing was changed. To merge the trees, start the agent: {start}")
 
 
 def preview_lines(found: Preview, most: int | None = _FEW) -> Iterator[str]:

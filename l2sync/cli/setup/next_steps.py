@@ -26,7 +26,8 @@ def on_other_hosts(config: Config) -> list[str]:
     """The step that adds the other hosts."""
     options = " --allow-identity" * any(tree.allow_identity for tree in config.trees)
     options += " --privileged" * any(tree.privileged for tree in config.trees)
-    return ["", "Then, on each other host:", f"    {invitation_line(Path(config.file))}{options}"]
+    firewall = [f"Firewalls must let the other hosts reach UDP port {config.cluster.port}."] * config.cluster.uses_udp
+    return ["", *firewall, "Then, on each other host:", f"    {invitation_line(Path(config.file))}{options}"]
 
 
 def to_join_instead(config: Config) -> list[str]:

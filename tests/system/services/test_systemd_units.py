@@ -100,6 +100,15 @@ def setting(name: str, text: str = "") -> list[str]:
     return re.findall(rf"(?m)^{name}=(.*)$", text or UNIT.read_text())
 
 
+def test_the_agent_has_no_use_of_ip_but_its_socket_and_the_resolver(unit: Path) -> None:
+    assert setting("RestrictAddressFamilies") == ["AF_UNIX AF_PACKET"] and setting("IPAddressDeny") == ["any"]
+    names = ("l2sync.socket", "l2sync-resolver.socket", "l2sync-resolver@.service")
+    copies = [shutil.copy(UNIT.with_name(name), unit.parent) for name in names]
+    done = analyze("verify", *copies)
+    assert (done.returncode, done.stdout + done.stderr) == (0, "")
+    assert exposure(Path(copies[-1])) <= 1.5
+
+
 def test_what_an_agent_takes_and_leaves_is_bounded() -> None:
     assert setting("MemoryHigh") == ["2G"] and setting("MemoryMax") == ["4G"]
     assert setting("LimitCORE") == ["0"] and setting("PrivateTmp") == ["yes"]

@@ -15,7 +15,7 @@ from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import parse_config
 from l2sync.agent.config.template import configuration_text
 from l2sync.cli.base.gate_settings import parse_gate_settings
-from l2sync.cli.service.config_edit import Changes, edit_file
+from l2sync.cli.setup.config_edit import Changes, edit_file
 
 RELEASED = Path(__file__).parents[2] / "integration/released"
 CHANGES: Changes = {"node.control_group": "l2sync", "gate.workloads": ["process"]}

@@ -54,6 +54,7 @@ def test_good_results() -> None:
     ("status", "code", "text"),
     [
         (ALONE, Code.TIMEOUT, "is eth0 on its Ethernet segment"),
+        (ALONE, Code.TIMEOUT, "l2sync init --udp --start"),
         (OTHER_KEY, Code.TIMEOUT, "a different cluster key"),
         (BEHIND, Code.TIMEOUT, "not in sync yet"),
         (REFUSING, Code.NO, "--privileged"),
@@ -64,3 +65,9 @@ def test_bad_results(status: Status, code: Code, text: str) -> None:
     with pytest.raises(Failure, match=text) as caught:
         judge(CONFIG, status, invited=True)
     assert caught.value.code == code
+
+
+def test_a_failed_join_over_udp_names_the_port_and_the_addresses() -> None:
+    config = replace(CONFIG, cluster=replace(CONFIG.cluster, transport="udp", peers=("192.0.2.1:7000",)))
+    with pytest.raises(Failure, match=r"(?s)is UDP port 7000 open.*Tried: 192\.0\.2\.1:7000.*--peer"):
+        judge(config, ALONE, invited=True)

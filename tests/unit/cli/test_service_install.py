@@ -143,6 +143,7 @@ def test_spaces_and_percent_signs_are_quoted(tmp_path: Path) -> None:
 def test_units_see_a_copy_below_root(tmp_path: Path) -> None:
     copy = BelowRoot(Path("/root/venv/bin/l2sync"), Path("/root/py/python"), (Path("/root/py"), Path("/root/venv")))
     texts = {file.path.name: file.text for file in host_files(copy, ROOT) if file.path.suffix == ".service"}
+    assert "/root" not in texts.pop("l2sync-resolver@.service"), "it does not run l2sync"
     for text in texts.values():
         assert "\nBindReadOnlyPaths=/root/py\nBindReadOnlyPaths=/root/venv\n" in text
         assert "\nProtectHome=yes" not in text

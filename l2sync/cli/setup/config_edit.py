@@ -19,7 +19,7 @@ from l2sync.agent.config.toml_text import parse_toml, split_toml
 from l2sync.base.text import wide_encoding
 from l2sync.system.replace_file import replace_file
 
-Value: TypeAlias = str | list[str]
+Value: TypeAlias = str | int | list[str]
 Changes: TypeAlias = Mapping[str, Value]
 """New values by key: ``table.key``, or ``key`` at the top level."""
 
