@@ -43,6 +43,14 @@ class Hosts:
         """A host that has only the package's dependencies."""
         return self._boot(name, self._prepared)
 
+    def add_routed(self, name: str, namespace: str, name_server: str) -> Machine:
+        """A host that has only the package's dependencies, in a network namespace instead of on the segment."""
+        machine = self._room.add(name, self._prepared)
+        machine.network = f"--network-namespace-path=/run/netns/{namespace}"
+        (machine.root / "etc/resolv.conf").write_text(f"nameserver {name_server}\n")
+        machine.boot(*self.lent)
+        return machine
+
     def add_fresh(self, name: str, suite: str) -> Machine:
         """A minimal Debian, whose apt knows what there is."""
         machine = self._room.add(name, [fresh_root(suite)])

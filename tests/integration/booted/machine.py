@@ -50,6 +50,8 @@ class Machine:
         self._log = place / "console"
         self._nspawn: subprocess.Popen[bytes] | None = None
         self._first = 0
+        self.network = "--network-bridge=br0"
+        """The option of systemd-nspawn that connects it."""
 
     def boot(self, *options: str) -> None:
         """Start it, and wait until systemd has nothing left to do."""
@@ -58,7 +60,7 @@ class Machine:
             if os.path.exists(f"{top}/cgroup.procs"):
                 enter += f"mkdir -p {top}/{self._id} && echo $$ >{top}/{self._id}/cgroup.procs && "
         nspawn = ["systemd-nspawn", "--quiet", "-D", str(self.root), "--boot", "--register=no", "--keep-unit"]
-        nspawn += [f"--machine={self._id}", f"--hostname={self.name}", "--network-bridge=br0", "--link-journal=no"]
+        nspawn += [f"--machine={self._id}", f"--hostname={self.name}", self.network, "--link-journal=no"]
         # A real host has these calls, but systemd-nspawn 252 denies them.
         nspawn += ["--system-call-filter=landlock_create_ruleset landlock_add_rule landlock_restrict_self"]
         nspawn += ["--resolv-conf=off", "--console=read-only", *options]
