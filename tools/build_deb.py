@@ -11,6 +11,8 @@ from datetime import UTC, datetime
 from email.utils import format_datetime
 from pathlib import Path
 
+from build_image import build_image, step
+
 from tests.rig.debian_roots import CACHE, BootstrapError, cached_root, configure_sources
 
 CHECKOUT = Path(__file__).resolve().parents[1]
@@ -21,20 +23,24 @@ _VERSION = re.compile(r'(?<=^__version__ = ")[^"]+', re.MULTILINE)
 _ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"}
 
 
-def main(directory: Path) -> None:
+def main(directory: Path, with_image: bool) -> None:
     changed = git("status", "--porcelain", "--untracked-files=no")
     commit = git("rev-parse", "HEAD")[:8] + (".changed" if changed else "")
     date = datetime.fromtimestamp(int(git("show", "--no-patch", "--no-show-signature", "--format=%ct")), UTC)
-    root = mount_root()
+    with step("preparing the build root"):
+        root = mount_root()
     copy_working_tree(root / _SOURCE)
     set_version(root / _SOURCE, commit, date)
     # dpkg-buildpackage takes SOURCE_DATE_EPOCH from the changelog.
     build = ["chroot", root, "env", f"--chdir=/{_SOURCE}", "dpkg-buildpackage", "--build=binary", "--no-sign", "-nc"]
-    done = subprocess.run(build, env=_ENVIRONMENT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, umask=0o022)
+    with step("building the package"):
+        done = subprocess.run(build, env=_ENVIRONMENT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, umask=0o022)
     if done.returncode != 0:
         sys.exit(f"{done.stdout.decode(errors='replace')}\ntools/package: the build has failed")
     (package,) = (root / _SOURCE).parent.glob("*.deb")
-    print(deliver(package, directory))
+    print(deliver(package, directory), flush=True)
+    if with_image:
+        print(deliver(build_image(package, SUITE, root.parent / "image", date), directory))
 
 
 def git(*arguments: str) -> str:
@@ -99,12 +105,12 @@ def set_version(source: Path, commit: str, date: datetime) -> None:
 
 
 def deliver(package: Path, directory: Path) -> Path:
-    """Make it the only package in the directory, so that `apt install ./l2sync_*.deb` means this one."""
+    """Make it the only one of its kind in the directory, so that `apt install ./l2sync_*.deb` means this one."""
     target, owner = directory / package.name, CHECKOUT.stat()
     if not directory.exists():
         directory.mkdir(parents=True)
         os.chown(directory, owner.st_uid, owner.st_gid)
-    for older in directory.glob("l2sync_*.deb"):
+    for older in directory.glob("l2sync_*.deb" if package.suffix == ".deb" else "l2sync_*.oci.tar"):
         older.unlink()
     shutil.copy(package, target)
     os.chown(target, owner.st_uid, owner.st_gid)
@@ -113,6 +119,6 @@ def deliver(package: Path, directory: Path) -> Path:
 
 if __name__ == "__main__":
     try:
-        main(Path(sys.argv[1]))
+        main(Path(sys.argv[1]), "--image" in sys.argv[2:])
     except (BootstrapError, OSError, subprocess.CalledProcessError) as error:
         sys.exit(f"tools/package: {error}")

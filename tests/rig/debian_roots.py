@@ -35,15 +35,20 @@ def cached_root(suite: str, packages: Sequence[str]) -> Path:
     if not root.exists():
         CACHE.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix=f".{root.name}-", dir=CACHE) as made:
-            options = ["--variant=minbase", f"--include={include}", "--dpkgopt=force-unsafe-io", "--quiet"]
-            options += [f"--aptopt={proxy}" for proxy in _apt_proxies()]
-            command = ["mmdebstrap", *options, suite, f"{made}/root", "-"]
-            done = subprocess.run(command, input=apt_sources(suite), capture_output=True, text=True, check=False)
-            if done.returncode != 0:
-                raise BootstrapError(f"mmdebstrap could not make a root of Debian {suite}:\n{done.stderr[-2000:]}")
+            bootstrap(suite, packages, Path(made, "root"))
             with contextlib.suppress(OSError):  # another run was faster
                 os.rename(f"{made}/root", root)
     return root
+
+
+def bootstrap(suite: str, packages: Sequence[str], root: Path) -> None:
+    """Install a minimal Debian with these packages in a new directory."""
+    options = ["--variant=minbase", f"--include={','.join(packages)}", "--dpkgopt=force-unsafe-io", "--quiet"]
+    options += [f"--aptopt={proxy}" for proxy in _apt_proxies()]
+    command = ["mmdebstrap", *options, suite, str(root), "-"]
+    done = subprocess.run(command, input=apt_sources(suite), capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise BootstrapError(f"mmdebstrap could not make a root of Debian {suite}:\n{done.stderr[-2000:]}")
 
 
 def apt_sources(suite: str) -> str:
