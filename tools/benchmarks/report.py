@@ -14,8 +14,8 @@ from benchmarks.scenarios import SCENARIOS
 _COSTS = ("sent/byte", "wire/byte", "cpu s", "sender", "receiver", "peak MB", "equal")
 _RIVALS = ("bare-loop", "rsync", "rsync-ssh", "udpcast")
 """The peers whose times divide those of all others. Earlier commits do too."""
-_BARE_FIGURES = frozenset({"latency", "settle0", "idle", "million", "crowd", "replay", "ideal"})
-"""Scenarios whose time is no time of a transfer."""
+_BARE_FIGURES = frozenset({"latency", "settle0", "idle", "million", "crowd", "replay", "ideal", "killed"})
+"""Scenarios whose time is no time of a transfer, or which measure no CPU time."""
 _UNTOLD = frozenset({"flushed_after"})
 
 

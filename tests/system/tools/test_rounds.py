@@ -62,6 +62,17 @@ def test_sweeps_show_each_step_and_what_became_of_it(tmp_path: Path) -> None:
     assert results[3]["figures"]["slow_s"] > results[3]["figures"]["others_s"]
 
 
+@pytest.mark.parametrize("network", ["routed", "multicast"])
+@pytest.mark.parametrize("offloads", [(), ("--no-offloads",)], ids=["offloads", "plain"])
+def test_the_headers_of_each_udp_segment_count(
+    tmp_path_factory: pytest.TempPathFactory, network: str, offloads: tuple[str, ...]
+) -> None:
+    short = tmp_path_factory.mktemp("w")  # for the path of a socket
+    status, (result,) = bench(short, "big", "--peers", "l2sync", "--network", network, *offloads)
+    assert status == 0
+    assert result["sender_bytes"] > 1.06 * result["payload"]
+
+
 def test_a_delta_costs_little(tmp_path: Path) -> None:
     status, results = bench(tmp_path, "delta", "--peers", "rsync")
     assert status == 0

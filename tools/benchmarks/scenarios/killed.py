@@ -47,6 +47,7 @@ def _copy(stage: Stage, kill: bool) -> Result:
     trees = [tree for host, tree in peer.receivers if host is not victim]
     result.seconds = wait_for(wanted, trees, deadline) - result.began
     result.sender_bytes, result.segment_bytes = stage.sent_since(before)
+    result.figures |= {"seconds": result.seconds, "sent_per_byte": result.sender_bytes / result.payload}
     strictness = replace(peer.strictness, folder_times=False)  # the root's time may be yet to come
     result.differences = [line for tree in trees for line in difference(peer.source, tree, strictness)]
     return result
