@@ -83,6 +83,13 @@ class Agent:
         places = f'[node]\nstate_dir = "{self.place}/state"\ncontrol_socket = "{self.socket}"\n'
         self.config.write_text(self.config.read_text().replace("[node]\n", places))
 
+    def configure(self, **settings: object) -> None:
+        """Set keys of the configuration's `[cluster]` table. None removes a key."""
+        table, header, rest = self.config.read_text().partition("[node]\n")
+        lines = [line for line in table.splitlines() if line.partition(" = ")[0] not in settings]
+        lines += [f"{key} = {json.dumps(value)}" for key, value in settings.items() if value is not None]
+        self.config.write_text("\n".join([*lines, header + rest]))
+
     def command(self, *words: str) -> list[str]:
         """The command line of an `l2sync` command for this agent."""
         return [sys.executable, "-m", "l2sync.cli", words[0], "--socket", str(self.socket), *words[1:]]
@@ -232,10 +239,13 @@ class Group(Generic[A]):
 class Cluster(Group[Agent]):
     """Agents on one segment. As a context manager, it removes everything at the end."""
 
-    def __init__(self, hosts: int, place: Path, trees: Sequence[Path] = (), more: str = "") -> None:
+    def __init__(
+        self, hosts: int, place: Path, trees: Sequence[Path] = (), more: str = "", lab: Lab | None = None
+    ) -> None:
+        """``lab``: another network with so many hosts, not built yet."""
         super().__init__(place)
         self._trees, self._more = trees, more
-        self.lab = Lab(hosts=hosts)
+        self.lab = lab or Lab(hosts=hosts)
 
     def __enter__(self) -> Cluster:
         self.make_key()
