@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from .__main__ import main
 from .generator import OPERATIONS, make, make_udp, mutate
@@ -114,6 +115,28 @@ def test_a_log_that_is_written_after_the_first_scan_keeps_its_name(runner, case)
 def test_renames_onto_one_file_count_as_a_mass_deletion(runner):
     done = agents_work(runner, "many-files-are-renamed-onto-one", "h1")
     assert 0 < sum(one.endswith(" = nothing") for one in done) <= 20
+
+
+def transfer_times(runner, scenario):
+    """The seconds after which the file "large" is on each further host, in order."""
+    history = runner.run(scenario, history=True).history
+    written, *arrivals = (float(line.split()[0]) for line in history if "large = file" in line)
+    return [time - written for time in arrivals]
+
+
+@pytest.mark.slow
+def test_a_bulk_chain_is_faster_than_two_copies_and_a_killed_host_delays_it_by_under_5_s(runner):
+    killed = Scenario.load(CASES[0].with_name("udp-a-host-of-a-chain-is-killed.json"))
+    write = killed.operations[0]
+    undisturbed = transfer_times(runner, replace(killed, operations=(write,)))[-1]
+    assert undisturbed < 2 * write.n * 8 / (killed.rate_mbit * 1e6)
+    assert transfer_times(runner, killed)[1] < undisturbed + 5
+
+
+@pytest.mark.slow
+def test_hosts_meet_at_remembered_addresses_while_their_configured_peer_is_down(runner):
+    scenario = Scenario.load(CASES[0].with_name("udp-hosts-restart-without-their-peer.json"))
+    assert transfer_times(runner, scenario)[0] < 1
 
 
 def assert_repeats(runner: Runner, seed: int) -> None:
