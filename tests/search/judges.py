@@ -253,7 +253,8 @@ class Outcome(Judge):
                 doubts.append("unsent in a snapshot")
             if self._was_changed_while_kept(path, state):
                 doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
-            if not acts and any(state in host.disk.changed_while_staged for host in self.world.hosts):
+            is_as_written = any(act.after == state for act in acts)
+            if not is_as_written and any(state in host.disk.changed_while_staged for host in self.world.hosts):
                 doubts.append("chown -R or chmod -R has reached the file just before it got its name")
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
