@@ -91,13 +91,9 @@ def test_addresses_change_under_running_agents(place: Path, ipv6: bool) -> None:
         exchange_files(cluster)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
-    ("hidden", "random_ports"),
-    [
-        pytest.param(1, True, id="one"),
-        pytest.param(2, False, id="two", marks=pytest.mark.extended),
-        pytest.param(2, True, id="two-that-need-a-relay", marks=pytest.mark.extended),
-    ],
+    ("hidden", "random_ports"), [(1, True), (2, False), (2, True)], ids=["one", "two", "two-that-need-a-relay"]
 )
 def test_hosts_behind_nat_only_call_out(place: Path, hidden: int, random_ports: bool) -> None:
     with routed_cluster(3, place) as cluster:

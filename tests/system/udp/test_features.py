@@ -66,6 +66,7 @@ def test_the_key_is_rotated_without_a_new_session(place: Path) -> None:
         exchange_files(cluster)
 
 
+@pytest.mark.extended
 def test_a_lock_excludes_another_host_until_it_is_released(place: Path) -> None:
     with routed_cluster(3, place) as cluster:
         cluster.start()
