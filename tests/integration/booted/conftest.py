@@ -48,7 +48,7 @@ class Hosts:
         machine = self._room.add(name, self._prepared)
         machine.network = f"--network-namespace-path=/run/netns/{namespace}"
         (machine.root / "etc/resolv.conf").write_text(f"nameserver {name_server}\n")
-        machine.boot(*self.lent)
+        machine.boot(*self.lent, "--system-call-filter=bpf")  # as on a real host, so that IPAddressDeny= has effect
         return machine
 
     def add_fresh(self, name: str, suite: str) -> Machine:
