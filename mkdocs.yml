@@ -53,6 +53,7 @@ nav:
   - Use:
       - getting-started.md
       - install.md
+      - containers.md
       - upgrade.md
       - operations.md
       - troubleshooting.md
@@ -70,6 +71,7 @@ nav:
       - workloads.md
       - floating-address.md
       - queues.md
+      - udp.md
       - segments.md
       - gate.md
       - api.md
