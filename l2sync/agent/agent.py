@@ -46,7 +46,7 @@ from .host.systemd import Notifier
 from .log.logging import set_up_logs, warn_of_unlisted
 from .node_runtime import NodeRuntime, SessionInputs, build
 from .runtime.open_link import OpenLink, open_link
-from .runtime.udp_service import UdpService
+from .runtime.udp_service import UdpService, port_objections
 from .stored_formats import format_faults
 
 LEAVE_S = 3.0
@@ -418,6 +418,7 @@ class Agent:
             faults = [str(fault) for fault in error.faults]
         else:
             faults = [f"{config.cluster.key_file}: {why}" for why in self._objections(keys)]
+            faults += port_objections(self.config, config)
             if not faults:
                 self._take_up(config, keys)
         for fault in faults:

@@ -16,7 +16,7 @@ import trio
 from l2sync.agent.config.file import Config
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.host.known_peers import KNOWN_PEERS, load_known_peers
-from l2sync.agent.host.passed_socket import passed_udp_socket
+from l2sync.agent.host.passed_socket import APPLY_COMMAND, passed_udp_socket
 from l2sync.agent.host.resolver import resolve
 from l2sync.base.addresses import is_ip
 from l2sync.base.peer_address import PeerAddress, parse_peer
@@ -39,7 +39,7 @@ _REMEDIES = {
     errno.EADDRINUSE: "end the program that has it (ss -ulpn), or set another cluster.port",
     errno.EACCES: "set a cluster.port above 1023",
 }
-_NO_SOCKET = "the service may not open it by itself: run l2sync service install, so that systemd passes it in"
+_NO_SOCKET = f"the service may not open it by itself: run {APPLY_COMMAND}, so that systemd passes it in"
 
 
 class UdpService:
@@ -72,11 +72,7 @@ class UdpService:
 
     def _open_socket(self) -> UdpSocket:
         port = self._cluster.port
-        try:
-            udp = bind_udp(0) if self._is_visitor else passed_udp_socket(port) or bind_udp(port)
-        except OSError as error:
-            remedy = _REMEDIES.get(error.errno or 0, _NO_SOCKET)
-            raise LinkDown(self.name, f"{error.strerror}; {remedy}") from error
+        udp = _take_port(0 if self._is_visitor else port)
         return UdpSocket(udp, self._keyring.tag, port, next(iter(self._cluster.interfaces), ""))
 
     def faults(self) -> list[str]:
@@ -170,6 +166,26 @@ class UdpService:
     def _set_seeds(self) -> None:
         if self.link is not None:
             self.link.neighbors.set_seeds([one for some in self._seeds.values() for one in some], time.monotonic_ns())
+
+
+def _take_port(port: int) -> socket.socket:
+    """The socket that systemd has passed, or a new one. Raises LinkDown."""
+    try:
+        return (passed_udp_socket(port) if port else None) or bind_udp(port)
+    except OSError as error:
+        raise LinkDown(
+            f"UDP port {port}", f"{error.strerror}; {_REMEDIES.get(error.errno or 0, _NO_SOCKET)}"
+        ) from error
+
+
+def port_objections(old: Config, new: Config) -> list[str]:
+    """Why a reload is refused: the agent can't have the UDP port that is newly configured."""
+    if new.cluster.uses_udp and not (old.cluster.uses_udp and old.cluster.port == new.cluster.port):
+        try:
+            _take_port(new.cluster.port).close()
+        except LinkDown as error:
+            return [f"{new.file}: {error}"]
+    return []
 
 
 def _endpoint(host: str, port: int) -> Endpoint:

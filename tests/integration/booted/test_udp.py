@@ -96,7 +96,8 @@ def test_edits_of_port_and_transport_over_ipv6(hosts: Hosts) -> None:
         second.do(f"{JOIN.removesuffix(' --start')} && systemctl enable --now l2sync")
         check_sync(first, second)
 
-        second.do(f"sed -i 's/^port = .*/port = 7001/' {CONFIG} && systemctl reload l2sync")
+        second.do(f"sed -i 's/^port = .*/port = 7001/' {CONFIG} && ! systemctl reload l2sync")
+        check_sync(second, first)
         assert APPLY in check_warnings(second)[0]
         second.do(APPLY)
         assert udp_ports(second) == [7001] and "started" not in second.do(APPLY)
