@@ -1,6 +1,6 @@
 # The documentation site: `tools/docs` builds it in site/. tools/docsite.py makes the pages that lie outside of docs/.
 site_name: l2sync
-site_description: Keeps directory trees identical on all hosts of an Ethernet segment
+site_description: Keeps directory trees identical on all hosts of a cluster
 docs_dir: docs
 site_dir: site
 exclude_docs: "/l2sync.*"

@@ -283,7 +283,7 @@ class Agent:
             running = await build(inputs, session, nonce, random.Random(secrets.randbits(128)))
             try:
                 if udp is not None:
-                    self._wait_for("calling the peers")
+                    self._wait_for("starting: calling the peers")
                     await udp.discover()
                 self._running, self._lived = running, True
                 # The configuration may have been reloaded while the indexes were read. If this node can take the new

@@ -50,6 +50,10 @@ def visit(config: Config, tree: str, options: TreeOption) -> SurveyClient:
         visitor.read(time.monotonic_ns())
         _run(visitor, link, lambda: visitor.done)
         return visitor
+    except CannotSurvey:
+        if udp is not None and not visitor.hosts and (faults := udp.faults()):
+            raise CannotSurvey("; ".join(faults)) from None
+        raise
     except LinkDown as error:
         raise CannotSurvey(str(error)) from None
     finally:

@@ -119,7 +119,7 @@ class _Lazy(click.Group):
 @click.group(cls=_Lazy, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__, prog_name="l2sync", message="%(prog)s %(version)s")
 def command() -> None:
-    """Keep directory trees identical on all hosts of an Ethernet segment.
+    """Keep directory trees identical on all hosts of a cluster.
 
     To set up this host, run `l2sync init`. It lists the next steps. To see l2sync at work first, run `l2sync demo`.
 

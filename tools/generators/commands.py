@@ -30,8 +30,8 @@ DESCRIPTION = """\
 
 ## Description
 
-l2sync keeps directory trees identical on all hosts of an Ethernet segment. One agent runs on each host. Agents that
-have the same key find each other by broadcast, without IP addresses or a list of hosts. A change is sent once for all
+l2sync keeps directory trees identical on all hosts of a cluster. One agent runs on each host. Agents that
+have the same key find each other by broadcast, without a list of hosts, or over UDP. A change is sent once for all
 hosts, and becomes visible on all of them within milliseconds of each other.
 
 If two nodes change a file concurrently, both versions are kept: the later one wins, and the other becomes a conflict
@@ -214,7 +214,7 @@ def text() -> str:
 def pages() -> dict[str, str]:
     """The command reference and its man page."""
     body = text()
-    summary = "keep directory trees identical on all hosts of an Ethernet segment"
+    summary = "keep directory trees identical on all hosts of a cluster"
     return {
         "docs/reference/commands.md": markdown("Commands", SOURCE, body),
         "docs/l2sync.1": man("l2sync", 1, summary, SOURCE, body),

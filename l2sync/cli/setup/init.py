@@ -6,6 +6,7 @@ import contextlib
 import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,6 +21,7 @@ from l2sync.agent.config.home_paths import expand_home
 from l2sync.agent.config.host_identity import identity_faults
 from l2sync.agent.host.join_marks import clear_invited, mark_invited
 from l2sync.agent.host.key_file import read_keys, write_key
+from l2sync.agent.host.node_ids import NODES
 from l2sync.agent.host.passed_socket import APPLY_COMMAND
 from l2sync.agent.preview import has_index
 from l2sync.base.peer_address import DEFAULT_UDP_PORT
@@ -38,7 +40,7 @@ from .host_checks import ethernet_interfaces, has_interface, likely_interfaces
 from .host_plan import HostPlan, invited_trees
 from .invitation import END, Invitation, InvitationError, parse_invitation
 from .invite import running_status
-from .next_steps import on_other_hosts, to_join_instead, what_next
+from .next_steps import is_service, on_other_hosts, to_join_instead, what_next
 from .socket_unit import apply_socket, prepare_socket
 from .terminal import ask_terminal
 from .tree_roots import make_directories, prepare_root
@@ -205,7 +207,10 @@ def _set_up(
     if not start:
         prepare_socket(config)
         _warn(config)
-        say(what_next(config, first=new_cluster, invited=invited))
+        if edits and running_status(config) is not None:
+            say(f"The agent runs. To apply the change: {APPLY_COMMAND if is_service(config) else 'l2sync reload'}")
+        else:
+            say(what_next(config, first=new_cluster, invited=invited))
         return
     checked_config(Path(config.file), with_socket_unit=False)
     apply_socket(config.cluster)
@@ -300,17 +305,27 @@ def _reconcile(file: Path, plan: HostPlan, repeatable: bool) -> tuple[Config, st
 def _reconcile_udp(config: Config, plan: UdpPlan) -> tuple[Config, Changes]:
     """Apply the UDP settings to an existing configuration. Returns it, and the edits of its file. Raises Failure."""
     old, new = config.cluster, plan.applied_to(config.cluster)
-    if new != old and (status := running_status(config)) and status.attendance.here:
-        new = replace(plan, invited=None).applied_to(old)  # it has joined already
+    if new != old and _has_company(config):
+        invited = plan.invited if old.uses_udp else None  # it has joined already, and needs no further peers
+        new = replace(plan, invited=invited and msgspec.structs.replace(invited, peers=())).applied_to(old)
         if new.transports != old.transports:
             raise Failure(
                 [
-                    "with UDP alone, this host would lose the others that are online. To add UDP, on each host:",
+                    "with UDP alone, this host would lose the others. To add UDP, on each host:",
                     f'set transport = ["ethernet", "udp"] under [cluster] in {config.file}, and run {APPLY_COMMAND}',
                 ]
             )
     edits = {f"cluster.{key}": value for key, value in changed_keys(old, new).items()}
     return msgspec.structs.replace(config, cluster=new), edits
+
+
+def _has_company(config: Config) -> bool:
+    """Whether other hosts are online, or if no agent answers, whether it has ever met one."""
+    if (status := running_status(config)) is not None:
+        return bool(status.attendance.here)
+    with suppress(OSError, ValueError):
+        return any(name != config.node.name for name in NODES.load(Path(config.node.state_dir)) or ())
+    return False
 
 
 def _judged(text: str, file: Path, harden: bool) -> Config:

@@ -94,16 +94,23 @@ def invite(config: Path, force: bool, addresses: Sequence[str]) -> None:
 
 def _invited_udp(config: Config, addresses: Sequence[str]) -> InvitedUdp:
     cluster = config.cluster
+    for address in addresses:
+        if _is_local(parse_peer(address).host):
+            raise click.UsageError(f"--address {address} means something else on another host: give a routable one")
     own = addresses or list(own_addresses(cluster.interfaces))[:_MAX_FOUND]
     peers = [parse_peer(peer, cluster.port) for peer in (*own, *cluster.peers)]
     with suppress(OSError, ValueError, LaterFormat):
         peers += map(parse_peer, (KNOWN_PEERS.load(Path(config.node.state_dir)) or [])[:_MAX_FOUND])
-    # Loopback and link-local addresses mean something else on another host.
-    usable = [str(peer) for peer in peers if not is_loopback(peer.host) and not peer.host.lower().startswith("fe80:")]
+    usable = [str(peer) for peer in peers if not _is_local(peer.host)]
     if not usable:
         say("l2sync: the invitation has no address, so it needs multicast; to give one: --address HOST", err=True)
     transports = (cluster.transport,) if isinstance(cluster.transport, str) else cluster.transport
     return InvitedUdp(transports, cluster.port, tuple(dict.fromkeys(usable))[:MAX_PEERS])
+
+
+def _is_local(host: str) -> bool:
+    """Whether this is a loopback or link-local address."""
+    return is_loopback(host) or host.lower().startswith("fe80:")
 
 
 def running_status(config: Config) -> Status | None:

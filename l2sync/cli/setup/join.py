@@ -20,6 +20,8 @@ from l2sync.cli.base.output import name_of, printable, say, say_json
 from l2sync.cli.base.parameters import HomePath
 from l2sync.schema.wording import amount, date_time
 
+from .next_steps import is_service
+
 _FEW = 20
 _KINDS = {"dir": "a directory", "link": "a link"}
 _TIME = "time"
@@ -74,7 +76,8 @@ def join(preview: bool, tree: str, config: Path, everything: bool, as_json: bool
     else:
         say(preview_lines(found, None if everything else _FEW))
         start = "l2sync init --start" if loaded.cluster.uses_udp else "systemctl enable --now l2sync"
-        say(f"Nothing was changed. To merge the trees, start the agent: {start}")
+        ending = f": {start}" if is_service(loaded) or not loaded.cluster.uses_udp else "."
+        say(f"Nothing was changed. To merge the trees, start the agent{ending}")
 
 
 def preview_lines(found: Preview, most: int | None = _FEW) -> Iterator[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -13,6 +12,8 @@ from l2sync.agent.config.file import Config
 from l2sync.agent.host.passed_socket import APPLY_COMMAND
 from l2sync.agent.host.resolver import resolve
 from l2sync.base.peer_address import parse_peer
+from l2sync.client.blocking import PROBE_S, Client
+from l2sync.client.errors import AgentError
 
 from .installed_unit import UNIT_DIRECTORIES
 from .socket_unit import bind_fault, installed_port, wanted_port
@@ -25,12 +26,19 @@ def udp_faults(config: Config) -> Iterator[Fault]:
     cluster = config.cluster
     if not cluster.uses_udp:
         return
-    may_be_ours = os.path.exists(config.node.control_socket)
-    if not may_be_ours and (reason := bind_fault(cluster.port)):
+    if (reason := bind_fault(cluster.port)) and not _has_agent(config):
         remedy = "end the program that has it (ss -ulpn), or set another port"
         yield Fault(config.file, "cluster.port", reason, remedy, fatal=False)
     with ThreadPoolExecutor(_PARALLEL_LOOKUPS) as pool:
         yield from filter(None, pool.map(partial(_name_fault, config), cluster.peers))
+
+
+def _has_agent(config: Config) -> bool:
+    try:
+        Client(Path(config.node.control_socket), PROBE_S).close()
+    except AgentError:
+        return False
+    return True
 
 
 def _name_fault(config: Config, peer: str) -> Fault | None:

@@ -51,6 +51,8 @@ class UdpPlan:
             is_only = self.udp or invited.transports == ("udp",)
             cluster = replace(cluster, transport="udp" if is_only else invited.transports, port=invited.port)
         port = self.port or cluster.port
+        if port != cluster.port:  # the peers keep theirs
+            cluster = replace(cluster, peers=tuple(str(parse_peer(peer, cluster.port)) for peer in cluster.peers))
         present = {parse_peer(peer, port) for peer in cluster.peers}
         wanted = dict.fromkeys(parse_peer(peer, invited.port) for peer in (*self.peers, *invited.peers))
         added = [peer.host if peer.port == port else str(peer) for peer in wanted if peer not in present]

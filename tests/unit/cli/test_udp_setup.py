@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from l2sync.agent.config.file import Config, load_config
 from l2sync.agent.host.known_peers import KNOWN_PEERS
+from l2sync.agent.host.node_ids import NODES
 from l2sync.cli.demo.lab import Lab, ip
 from l2sync.cli.setup.host_addresses import own_addresses, udp_interfaces
 from l2sync.cli.setup.invitation import InvitationError, InvitedUdp, armor, parse_invitation
@@ -130,8 +131,30 @@ def test_only_a_host_that_is_alone_is_switched_to_udp(first: Host, second: Host,
     assert second.config.cluster.port == 7000 and "# mine" in second.file.read_text()
 
 
+def test_a_member_whose_agent_is_stopped_is_not_switched_to_udp(first: Host, second: Host) -> None:
+    first.init("--interface lo")
+    second.join(first)
+    first.edit("[cluster]", '[cluster]\ntransport = "udp"')
+    (state := second.place / "state").mkdir(exist_ok=True)
+    NODES.save(state, {"another": 1})
+    assert second.join(first, "--udp")[0] == 1 and not second.config.cluster.uses_udp
+
+
+def test_peers_keep_their_port_when_this_host_gets_another(first: Host, second: Host) -> None:
+    first.init("--udp")
+    second.join(first)
+    second.join(first, "--port 6000")
+    assert second.config.cluster.peers == ("192.0.2.1:5560",)
+
+
+def test_no_invitation_names_a_loopback_address(first: Host) -> None:
+    first.init("--udp")
+    assert first.run("invite --address 127.0.0.1")[:2] == (64, "")
+
+
+@pytest.mark.root
 def test_check_takes_any_interface_and_warns_of_a_taken_port(first: Host) -> None:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
+    with Lab(1) as lab, lab.hosts[0].entered(), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
         other.bind(("127.0.0.1", 0))
         first.init(f"--interface lo --port {other.getsockname()[1]}")
         keys = {fault["key"] for fault in json.loads(first.run("check --json")[1])["faults"]}
