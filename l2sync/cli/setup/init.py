@@ -40,8 +40,8 @@ from .host_checks import ethernet_interfaces, has_interface, likely_interfaces
 from .host_plan import HostPlan, invited_trees
 from .invitation import END, Invitation, InvitationError, parse_invitation
 from .invite import running_status
-from .next_steps import is_service, on_other_hosts, to_join_instead, what_next
-from .socket_unit import apply_socket, prepare_socket
+from .next_steps import on_other_hosts, to_join_instead, what_next
+from .socket_unit import apply_socket, is_for_service, prepare_socket
 from .terminal import ask_terminal
 from .tree_roots import make_directories, prepare_root
 from .udp_plan import NEW_CLUSTER, PeerParameter, UdpPlan, changed_keys, udp_plan
@@ -208,7 +208,7 @@ def _set_up(
         prepare_socket(config)
         _warn(config)
         if edits and running_status(config) is not None:
-            say(f"The agent runs. To apply the change: {APPLY_COMMAND if is_service(config) else 'l2sync reload'}")
+            say(f"The agent runs. To apply the change: {APPLY_COMMAND if is_for_service(config) else 'l2sync reload'}")
         else:
             say(what_next(config, first=new_cluster, invited=invited))
         return

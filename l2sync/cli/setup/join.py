@@ -20,7 +20,7 @@ from l2sync.cli.base.output import name_of, printable, say, say_json
 from l2sync.cli.base.parameters import HomePath
 from l2sync.schema.wording import amount, date_time
 
-from .next_steps import is_service
+from .socket_unit import is_for_service
 
 _FEW = 20
 _KINDS = {"dir": "a directory", "link": "a link"}
@@ -76,7 +76,7 @@ def join(preview: bool, tree: str, config: Path, everything: bool, as_json: bool
     else:
         say(preview_lines(found, None if everything else _FEW))
         start = "l2sync init --start" if loaded.cluster.uses_udp else "systemctl enable --now l2sync"
-        ending = f": {start}" if is_service(loaded) or not loaded.cluster.uses_udp else "."
+        ending = f": {start}" if is_for_service(loaded) or not loaded.cluster.uses_udp else "."
         say(f"Nothing was changed. To merge the trees, start the agent{ending}")
 
 

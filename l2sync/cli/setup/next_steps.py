@@ -51,14 +51,9 @@ def what_next(config: Config, first: bool, invited: bool = False) -> list[str]:
     ]
 
 
-def is_service(config: Config) -> bool:
-    """Whether systemd's unit would run the agent with this configuration."""
-    return Path(config.file) == DEFAULT_CONFIG and is_booted()
-
-
 def _start_lines(config: Config, first: bool) -> Iterator[str]:
     option = _config_option(Path(config.file))
-    if is_service(config):
+    if not option and is_booted():
         yield "l2sync init --start"
         return
     if missing := [tree.path for tree in config.trees if not os.path.exists(tree.path)]:

@@ -47,8 +47,6 @@ class UdpLink:
         self.mac = self.neighbors.link_id
         self.on_change: Callable[[], None] | None = None
         """Is called when the neighbors, or their deadline, may have changed."""
-        self.rejected = 0
-        """The number of datagrams that have passed the kernel's filter, and were neither frames nor beacons."""
         self._opener, self._keyring, self._clock, self._unhurried = opener, keyring, clock, unhurried
         self._socket: DatagramSocket | None = opener()
         self.interface, self.mtu = self._socket.name, self._socket.mtu
@@ -170,9 +168,8 @@ class UdpLink:
         try:
             beacon = open_beacon(self._keyring, datagram)
         except RemoteError:
-            self.rejected += 1
-        else:
-            self.neighbors.receive(beacon, source, now)
+            return
+        self.neighbors.receive(beacon, source, now)
 
     def receive_unhurried(self, limit: int = 64) -> list[Received]:
         """Return at most `limit` payloads of the unhurried kinds that `receive` has come across."""
