@@ -161,7 +161,7 @@ def _special(key: str) -> Figure:
 
 _BIG, _TREE = "256 MiB, incompressible, 8 receivers", "10,000 files in 800 directories, 8 receivers"
 _FAN, _LOST = "256 MiB, 1 to 16 receivers, 50 Mbit/s, no loss", "256 MiB, 5 % loss at each of 8 receivers, 100 Mbit/s"
-_DELTA, _MILLION = "in a file of 1 GiB, 8 receivers", "agents with 1,000,000 entries"
+_DELTA, _MILLION = "in a file of 512 MiB, 8 receivers", "agents with 1,000,000 entries"
 _CROWD, _IDLE = "200 simulated nodes join, then a lock over all", "agents with 10,000 entries, idle"
 _EDITS = "100 of 10,000 files rewritten, 8 receivers, not shaped"
 _TCP = "two nodes, 500 Mbit/s TCP of a third, 1 Gbit/s"

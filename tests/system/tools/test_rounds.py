@@ -8,14 +8,21 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.rig.agents import PATIENCE_S, wait
+from tests.rig.file_systems import tmpfs_over
 
 ROOT = Path(__file__).resolve().parents[3]
+sys.path.insert(0, str(ROOT / "tools"))
+
+from benchmarks.measure import Sizes  # noqa: E402
+from benchmarks.scenarios import SCENARIOS  # noqa: E402
+
 BENCH = [sys.executable, str(ROOT / "tools/bench")]
 SMALL = ["--receivers", "2", "--scale", "0.005", "--json"]
 
@@ -121,3 +128,15 @@ def test_ending_it_in_the_middle_leaves_nothing_behind(tmp_path: Path, number: s
         assert process.wait(timeout=PATIENCE_S) != 0
     assert not list(tmp_path.iterdir())
     assert not namespaces(process.pid)
+
+
+def test_a_delta_takes_no_more_memory_than_it_declares(tmp_path_factory: pytest.TempPathFactory) -> None:
+    place, peak = tmp_path_factory.mktemp("w"), 0
+    scale, receivers = 0.125, 3  # large enough for spare files
+    options = ["--peers=l2sync", "--rate=0", f"--scale={scale}", f"--receivers={receivers}", f"--workdir={place}"]
+    with tmpfs_over(place), subprocess.Popen([*BENCH, "delta", *options]) as process:
+        while process.poll() is None:
+            peak = max(peak, shutil.disk_usage(place).used)
+            time.sleep(0.02)
+    assert process.returncode == 0
+    assert 0 < peak <= SCENARIOS["delta"].space(Sizes().scaled(scale), receivers)

@@ -1,4 +1,4 @@
-"""A gibibyte of which little or nothing is new: a delta in one file, a rename of a directory."""
+"""Much data of which little or nothing is new: a delta in one file, a rename of a directory."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ def _delta(stage: Stage) -> Iterator[Result]:
     source = stage.peer.source
     prepared = stage.peer.folder / "prepared-huge"
     with stage.bench.during("making the data"):
-        make_big(prepared, stage.sizes.huge, _SEED)
+        make_big(prepared, _file_size(stage.sizes), _SEED)
     _fill(stage, prepared)
     target, aside = source / "big.bin", stage.peer.folder / "changed.bin"
-    with stage.reserving(stage.sizes.huge * stage.conditions.receivers):
+    with stage.reserving(_file_size(stage.sizes) * stage.conditions.receivers):
         yield _changed(stage, "overwritten", lambda: _overwrite(target))
         _insert(target, aside)
         yield _changed(stage, "inserted", lambda: aside.replace(target))
@@ -91,9 +91,18 @@ def _insert(path: Path, target: Path) -> None:
     os.chmod(target, path.stat().st_mode)
 
 
-def _space(sizes: Sizes, receivers: int) -> int:
+def _file_size(sizes: Sizes) -> int:
+    return sizes.huge // 2
+
+
+def _delta_space(sizes: Sizes, receivers: int) -> int:
+    """For each receiver: the file, the spare that l2sync keeps of it (decision 123), and the reserve."""
+    return _file_size(sizes) * (3 * receivers + 3)
+
+
+def _rename_space(sizes: Sizes, receivers: int) -> int:
     return sizes.huge * (2 * receivers + 3)
 
 
-DELTA = Scenario("delta", "1 kB overwritten, then 1 kB inserted, in a file of 1 GiB", _space, "delta", _delta)
-RENAME = Scenario("rename", "a directory of 1 GiB gets another name", _space, "rename", _rename)
+DELTA = Scenario("delta", "1 kB overwritten, then 1 kB inserted, in a file of 512 MiB", _delta_space, "delta", _delta)
+RENAME = Scenario("rename", "a directory of 1 GiB gets another name", _rename_space, "rename", _rename)
