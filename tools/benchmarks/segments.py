@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Sequence
+from importlib.util import find_spec
 from pathlib import Path
 
 from benchmarks import machine
@@ -134,6 +135,11 @@ def main(arguments: Sequence[str]) -> int:
     if options.install:
         missing = {package for kind in kinds for package in kind.missing().values()}
         return machine.apt(sorted(missing)) if missing else 0
+    if find_spec("zmq") is None:
+        parser.error("the gate's packages are missing; tools/test sets up .venv with them")
+    for kind in kinds:
+        if kind.missing():
+            print(f"{kind.name} is left out: not installed; {parser.prog} --install installs it", file=sys.stderr)
     kinds = [*(kind for kind in kinds if not kind.missing()), *set_up_builds(None, options.against)]
     place = Path(tempfile.mkdtemp(prefix=f"{WORKDIR_PREFIX}{os.getpid()}-", dir=options.workdir))
     bench = Bench(Sizes(files=options.files, mean=options.mean), place, rate=options.rate, timeout=_PATIENCE_S)
