@@ -174,6 +174,13 @@ class TreeSection(msgspec.Struct, frozen=True):
     `l2sync status` names files that do not count; the last valid patterns stay in force. A line is skipped and reported
     if it is no pattern, has more than 256 bytes, or follows 1,000 others.
     """
+    exclude: tuple[str, ...] = ()
+    """Patterns, as in `ignore`, for paths that this host neither fetches nor sends, such as `["/media/"]`. Their
+    absence here deletes nothing on other hosts (docs/partial-hosts.md). Files that are here already stay, and can be
+    removed. A pattern that ends with `/` also matches a file or link of that name.
+
+    The tree is then not synced directly with agents of 0.2.0 or older, and no workload that needs it runs here.
+    """
     devices: bool = False
     """Whether FIFOs and device nodes are synced. Sockets never are."""
     direction: Literal["both", "receive", "send"] = "both"
@@ -365,6 +372,7 @@ _REMEDIES = {
     "tree.path": 'give the absolute path of a directory, such as path = "/srv/www"',
     "tree.ignore": 'give a list of gitignore patterns, such as ignore = ["*.swp", "cache/"]',
     "tree.ignore_file": 'write ignore_file = "root", "any" or "none"',
+    "tree.exclude": 'give a list of gitignore patterns, such as exclude = ["/media/", "*.iso"]',
     "tree.devices": "write devices = true or devices = false",
     "tree.direction": 'write direction = "both", "receive" or "send"',
     "tree.owners": 'write owners = "number" or "name", the same on all hosts',
@@ -557,6 +565,7 @@ def _tree_faults(tree: TreeSection) -> Iterator[tuple[str, str]]:
     if os.path.normpath(tree.path) == "/":
         yield "path", "the whole file system cannot be a tree"
     yield from (("ignore", reason) for reason in pattern_faults(tree.ignore))
+    yield from (("exclude", reason) for reason in pattern_faults(tree.exclude))
     yield from (("brake_ignore", reason) for reason in pattern_faults(tree.brake_ignore))
 
 
