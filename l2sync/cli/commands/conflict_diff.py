@@ -1,7 +1,7 @@
 """`l2sync conflicts --diff`: the differences between a file and its conflict copies.
 
-The command reads the files with its caller's rights. The agent hands out no content, so whoever may use the control
-socket sees nothing that he could not read anyway.
+The command reads the files with its caller's rights. So whoever may use the control socket sees nothing that he could
+not read anyway.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from l2sync.cli.base.output import full_path, name_of, printable, say_exactly
 from l2sync.schema.named import Named
 from l2sync.schema.requests import ConflictCopy
 from l2sync.schema.wording import date_time
+from l2sync.system.file_attributes import file_attributes
 
-_KINDS = {stat.S_IFREG: "file", stat.S_IFLNK: "symbolic link", stat.S_IFDIR: "directory", stat.S_IFIFO: "FIFO"}
 _MAX_VALUE = 60
 """The most bytes of an extended attribute's value that are shown."""
 
@@ -128,13 +128,7 @@ def _opened_version(root: str, path: bytes, author: str) -> Iterator[_Version]:
 
 def _attributes(fd: int, status: os.stat_result) -> dict[str, str]:
     """Type, link target, mode, owner and extended attributes of a file that is open with O_PATH. Raises OSError."""
-    found = {"type": _KINDS.get(stat.S_IFMT(status.st_mode), "device")}
-    if stat.S_ISLNK(status.st_mode):
-        found["target"] = name_of(os.readlink(b"", dir_fd=fd))
-    if stat.S_ISCHR(status.st_mode) or stat.S_ISBLK(status.st_mode):
-        found["device"] = f"{os.major(status.st_rdev)}:{os.minor(status.st_rdev)}"
-    found["mode"] = f"{stat.S_IMODE(status.st_mode):04o}"
-    found["owner"] = f"{status.st_uid}:{status.st_gid}"
+    found = file_attributes(status, name_of(os.readlink(b"", dir_fd=fd)) if stat.S_ISLNK(status.st_mode) else "")
     place = f"/proc/self/fd/{fd}"
     try:
         keys = sorted(os.listxattr(place))
