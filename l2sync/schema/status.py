@@ -53,6 +53,7 @@ class PeerInfo(msgspec.Struct, frozen=True):
     """Seconds since its last frame."""
     mtu: int | None = None
     in_sync: bool | None = None
+    """Whether its trees equal this node's, and it is not known to lack changes of a third one."""
     misbehaving: dict[str, int] = {}
     keys: tuple[KeyInfo, ...] = ()
     owed_bytes: int = 0
@@ -104,13 +105,47 @@ class HeldInfo(msgspec.Struct, frozen=True):
 class ProgressInfo(msgspec.Struct, frozen=True):
     """The progress of all transfers of a tree: ``done`` of ``total`` bytes, bytes per second, and seconds left.
 
-    ``total`` grows while other nodes still report changes.
+    ``total`` includes what is queued, and what a scan has yet to hash, here or on the senders.
     """
 
     done: int = 0
     total: int = 0
     rate: int = 0
     left_s: int | None = None
+    lower_bound: bool = False
+    """Whether more than ``total`` may come, as from an agent of 0.2.0. Then ``left_s`` is None."""
+
+
+class LackInfo(msgspec.Struct, frozen=True):
+    """Changes of a tree that ``source`` has and ``node`` lacks. Either may be this node."""
+
+    node: str = ""
+    source: str = ""
+    entries: int = 0
+    bytes: int = 0
+    """The content that is still to be transferred."""
+    lower_bound: bool = False
+    """Whether it may lack more."""
+
+
+class PendingFileInfo(msgspec.Struct, frozen=True):
+    """A file that has yet to get from ``source`` to all other nodes.
+
+    ``state``: "sending" or "receiving" (it is in a batch that is under way), "queued", or "scanning".
+    """
+
+    path: str = ""
+    size: int = 0
+    source: str = ""
+    state: str = ""
+
+
+class OtherTreeInfo(msgspec.Struct, frozen=True):
+    """A tree that the online ``nodes`` have, and this node has not. ``path``: its root on the first of them."""
+
+    name: str = ""
+    path: str = ""
+    nodes: tuple[str, ...] = ()
 
 
 class RefusalInfo(msgspec.Struct, frozen=True):
@@ -199,6 +234,12 @@ class TreeInfo(msgspec.Struct, frozen=True):
     """If no other online node has the tree: a tree of one of them whose name is a typo away."""
     crowded: tuple[CrowdedInfo, ...] = ()
     """The paths with the most conflict copies, if these are many; five at the most."""
+    lacks: tuple[LackInfo, ...] = ()
+    """Which online nodes lack changes, how much, and from whom."""
+    up_to_date: tuple[str, ...] | None = None
+    """The online nodes, with this one, that are known to lack nothing. None: an older agent."""
+    pending_files: tuple[PendingFileInfo, ...] = ()
+    """The files under way, then the next ones; 50 at the most."""
 
 
 class LockInfo(msgspec.Struct, frozen=True):
@@ -338,3 +379,5 @@ class Status(msgspec.Struct, frozen=True):
     """The hosts that are drained of workloads. Empty if this host is no member of the quorum."""
     cluster: str = ""
     """The cluster's name. Empty: an older agent, which does not report it."""
+    other_trees: tuple[OtherTreeInfo, ...] = ()
+    """The trees that other nodes have, and this one has not."""

@@ -56,15 +56,17 @@ def _told(form: str, at: float) -> str:
         return "a time out of range"
 
 
-def headway(done: int, total: int, rate: int, left_s: int | None) -> tuple[str, str, str, str]:
+def headway(
+    done: int, total: int, rate: int, left_s: int | None, lower_bound: bool = False
+) -> tuple[str, str, str, str]:
     """Progress as four texts: done of total, share, rate (from bytes per second), time left. Unknown ones are empty."""
     size, unit = amount(total).split(" ")
     part = done / 1024 ** _UNITS.index(unit)
     digits = 0 if float(size) >= 100 or unit == "B" else 1
-    share = f"{100 * done // total} %" if total else ""
+    share = f"{100 * done // total} %" if total and not lower_bound else ""
     speed = f"{rate / 1e6:.{0 if rate >= 10_000_000 else 1}f} MB/s" if rate else ""
     return (
-        f"{part:.{digits}f} of {float(size):.{digits}f} {unit}",
+        f"{part:.{digits}f} of {'at least ' * lower_bound}{float(size):.{digits}f} {unit}",
         share,
         speed,
         "" if left_s is None else f"{span(left_s)} left",
