@@ -34,8 +34,10 @@ POSITIONS = Feature(0x200)
 """A node reads the ``positions`` payload of an updtree, and announces the epochs of its trees."""
 CLOSED_ANCESTORS = Feature(0x400)
 """A node's batches carry the closed directories above their living entries."""
+CALLS = Feature(0x800)
+"""A node reads the ``call`` payload of an updtree."""
 
-ALL_FEATURES = Feature(sum(Feature)) | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
+ALL_FEATURES = Feature(sum(Feature)) | CALLS | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
 """The features of this agent."""
 
 

@@ -34,6 +34,7 @@ class InternalForm(IntEnum):
     """Further kinds of payload, numbered with those of `Form`. Unlike its members, they are no exported names."""
 
     POSITIONS = 9
+    CALL = 10
 
 
 class Codec(IntEnum):
@@ -202,6 +203,31 @@ class Positions(Message):
     positions: tuple[tuple[int, int], ...]
 
 
+class CallPart(IntEnum):
+    """The messages of a remote procedure call."""
+
+    REQUEST = 0
+    REPLY = 1
+    ERROR = 2
+
+
+@declared(
+    Record(
+        "number" / Int64ub * "the number of the call in the caller's session",
+        "part" / Choice(CallPart) * "whether this is the request, its reply, or why there is none",
+        "content" / LongOctets * "MessagePack: see l2sync/agent/runtime/peer_calls.py; of an error, text in UTF-8",
+    )
+)
+@dataclass(frozen=True, slots=True)
+class Call(Message):
+    """A message of a remote procedure call. Its tree is 0. Only for nodes with the feature `CALLS`."""
+
+    FORM: ClassVar = InternalForm.CALL
+    number: int
+    part: CallPart
+    content: bytes
+
+
 _ENTRIES = struct.Struct(">BIH")
 _LENGTH = struct.Struct(">I")
 
@@ -245,7 +271,7 @@ class Entries(Message):
         return cls(bool(last), first, tuple(entries))
 
 
-Payload = Digests | Ask | Entries | Compare | Compared | Waiting | Positions
+Payload = Digests | Ask | Entries | Compare | Compared | Waiting | Positions | Call
 _PAYLOADS: dict[Form | InternalForm, type[Payload]] = {
     Form.DIGESTS: Digests,
     Form.ASK: Ask,
@@ -254,6 +280,7 @@ _PAYLOADS: dict[Form | InternalForm, type[Payload]] = {
     Form.COMPARED: Compared,
     Form.WAITING: Waiting,
     InternalForm.POSITIONS: Positions,
+    InternalForm.CALL: Call,
 }
 _FORMS = {int(form): form for form in _PAYLOADS}
 _UPDTREE = struct.Struct(">QIBB")

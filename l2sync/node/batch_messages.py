@@ -16,7 +16,7 @@ from l2sync.frames import (
     Waiting,
     unpack_updtree,
 )
-from l2sync.frames.updtree import Positions
+from l2sync.frames.updtree import Call, InternalForm, Positions
 
 from .base.component import Component, Sender
 from .base.context import Context, exclusion
@@ -27,6 +27,7 @@ from .convergence.catch_up import CatchUp
 from .convergence.catch_up_responder import CatchUpResponder
 from .convergence.files_in_use import FilesInUse
 from .convergence.positions import PositionTracker
+from .queries.call_carrier import CallCarrier
 from .safety.excluded_peers import decline, refusal
 from .tree.shared_tree import SharedTree
 
@@ -46,6 +47,7 @@ class BatchMessages(Component):
         catch_up: CatchUp,
         catch_up_responder: CatchUpResponder,
         position_tracker: PositionTracker,
+        call_carrier: CallCarrier,
     ) -> None:
         self.ctx = context
         self._outgoing_batches = outgoing_batches
@@ -55,10 +57,14 @@ class BatchMessages(Component):
         self._catch_up = catch_up
         self._catch_up_responder = catch_up_responder
         self._position_tracker = position_tracker
+        self._call_carrier = call_carrier
 
     def receive(self, sender: Sender, message: Message, now: int) -> None:
         """Pass the message on. Raises RemoteError, MalformedEntry or InvalidPath if it is malformed."""
         match message:
+            case Updtree(form=InternalForm.CALL):
+                if isinstance(call := unpack_updtree(message), Call):
+                    self._call_carrier.handle_call(sender.session, call)
             case Updtree():
                 self._updtree(sender, message, now)
             case Done(batch, Stage.GONE, withdrawn):

@@ -20,6 +20,7 @@ from .convergence.files_in_use import FilesInUse
 from .convergence.local_changes import LocalChanges
 from .convergence.positions import PositionTracker
 from .convergence.tree_join import TreeJoin
+from .queries.call_carrier import CallCarrier
 from .queries.path_query import PathQueries
 from .queries.path_state import PathState
 from .queries.quorum_carrier import QuorumCarrier
@@ -70,6 +71,7 @@ class Components:
         files_in_use = FilesInUse(ctx)
         catch_up = CatchUp(ctx, self.incoming_batches, self._busy)
         catch_up_responder = CatchUpResponder(ctx, self.tombstone_gc, self.incoming_batches, self.outgoing_batches)
+        calls = CallCarrier(ctx)
         self.ctx = ctx
         self.arrange(
             # First the log: what a component says of an event follows the event.
@@ -81,12 +83,13 @@ class Components:
             self.incoming_batches.commits.opening_gate,
             self.outgoing_batches,
             BatchMessages(
-                ctx, *batches, anti_entropy, files_in_use, catch_up, catch_up_responder, self.position_tracker
+                ctx, *batches, anti_entropy, files_in_use, catch_up, catch_up_responder, self.position_tracker, calls
             ),
             files_in_use,
             PathQueries(ctx, PathState(ctx, *batches), self.status_builder),
             SurveyResponder(ctx),
             self.quorum_carrier,
+            calls,
             self.tombstone_gc,
             DuplicateIdentities(ctx),
             ExcludedPeers(ctx),

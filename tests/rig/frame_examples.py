@@ -59,6 +59,7 @@ PAYLOADS: dict[str, frames.Payload] = {
     "compared": frames.Compared(7, frames.Outcome.MORE, 12, ((b"html", b"a"),)),
     "waiting": frames.Waiting(2, (b"shop.db-shm", b"shop.db-wal")),
     "positions": updtree.Positions(updtree.Claim.GRANT, 1, ((0x1122334455667788, 5_000_000_000),)),
+    "call": updtree.Call(7, updtree.CallPart.REQUEST, b"<request>"),
 }
 
 MESSAGES: dict[Kind, frames.Message] = {

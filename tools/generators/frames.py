@@ -9,7 +9,7 @@ from construct import BytesInteger, Const, Construct, FormatField, GreedyBytes, 
 
 from l2sync import frames
 from l2sync.frames import schema
-from l2sync.frames.updtree import Positions
+from l2sync.frames.updtree import Call, Positions
 from tests.rig.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, examples
 
 from . import notice
@@ -22,6 +22,7 @@ PAYLOADS: dict[str, type[schema.Message]] = {
     "compared": frames.Compared,
     "waiting": frames.Waiting,
     "positions": Positions,
+    "call": Call,
 }
 
 INTRODUCTION = """\

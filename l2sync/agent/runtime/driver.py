@@ -24,6 +24,7 @@ from .backpressure import Backpressure
 from .effect_runner import EffectHandlers, EffectRunner, any_slow
 from .frame_reader import FrameReader
 from .interfaces import SocketLink
+from .peer_calls import PeerCalls
 from .send_monitor import SendMonitor
 from .standby_pings import standby_pings
 from .tree_executor import TreeExecutor
@@ -64,8 +65,9 @@ class Driver:
         self.reader = FrameReader(node, link, clock, self._run_timers, self._frame_failed)
         """Reads the incoming frames."""
         backpressure = Backpressure(link, node.outgoing_batches.pacing.near.on_link_full)
+        self.peer_calls = PeerCalls(self.ask, self.submit, lambda: [peer.name for peer in node.ctx.online()])
         self.effect_runner = EffectRunner(
-            link, backpressure, self.tree_executors, handlers, self._answered, self._contain
+            link, backpressure, self.tree_executors, handlers, self._answered, self.peer_calls.receive, self._contain
         )
         self._send_monitor = SendMonitor(link, node.cluster.audibility, backpressure, self.reader.set_mute)
         self._failure: Exception | None = None
@@ -100,6 +102,7 @@ class Driver:
             nursery.start_soon(self.reader.run, self._act)
             nursery.start_soon(self.reader.keep_up, self._act)
             nursery.start_soon(self._keep_alive)
+            nursery.start_soon(self.peer_calls.run)
             nursery.start_soon(self._run_loop)
 
     def tell_wall(self) -> None:

@@ -14,6 +14,7 @@ from l2sync.cluster import BanRecord
 from l2sync.consensus import Envelope
 from l2sync.link import FrameTooLong, LinkDown
 from l2sync.node import api
+from l2sync.node.api.effects import CallReceived
 from l2sync.store import Paused, is_damage
 
 from .backpressure import Backpressure
@@ -57,9 +58,10 @@ class EffectRunner:
         tree_executors: Mapping[str, TreeExecutor],
         handlers: EffectHandlers,
         answered: Callable[[api.Answer], None],
+        called: Callable[[CallReceived], None],
         contain: Callable[[Exception, str | None], None],
     ) -> None:
-        """``answered`` is called with each answer to a user's request.
+        """``answered`` is called with each answer to a user's request, and ``called`` with each call of a peer.
 
         ``contain`` is called with an error that no repetition mends, and with the tree whose index can't be written.
         """
@@ -70,6 +72,7 @@ class EffectRunner:
         self._tree_executors = tree_executors
         self._handlers = handlers
         self._answered = answered
+        self._called = called
         self._contain = contain
         self._log = structlog.get_logger()
 
@@ -128,6 +131,8 @@ class EffectRunner:
             case api.QuorumPeerLost(name):
                 with self.quorum_contained():
                     self._handlers.quorum_peer_lost(name)
+            case CallReceived():
+                self._called(effect)
             case api.Answer():
                 self._answered(effect)
             case api.Persist() | api.RememberIds() | api.RememberBans() | api.RememberJoin() | api.ReplaceReplicaId():

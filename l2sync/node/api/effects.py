@@ -381,6 +381,16 @@ class QuorumPeerLost:
     name: str
 
 
+@dataclass(frozen=True, slots=True)
+class CallReceived:
+    """Serve this call of a peer. Exactly one `ReplyRequest` has to follow."""
+
+    duty: ClassVar = Duty.NOTIFY
+    session: int
+    number: int
+    content: bytes
+
+
 DiskRequest: TypeAlias = (
     AcceptRoot
     | Forget
@@ -419,4 +429,5 @@ Effect: TypeAlias = (
     | Answer
     | QuorumMessage
     | QuorumPeerLost
+    | CallReceived
 )

@@ -102,6 +102,26 @@ class UndoRequest:
     path: TreePath
 
 
+@dataclass(frozen=True, slots=True)
+class CallRequest:
+    """Call the agent of the peer with this name. The answer's ``data`` is the content of its reply."""
+
+    request: int
+    peer: str
+    content: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ReplyRequest:
+    """Send the reply to a `CallReceived` or, unless ``ok``, the text of an error. It has no answer."""
+
+    request: int
+    session: int
+    number: int
+    ok: bool
+    content: bytes
+
+
 Request: TypeAlias = (
     FlushRequest
     | LockRequest
@@ -113,4 +133,6 @@ Request: TypeAlias = (
     | DismissRequest
     | DecideRequest
     | UndoRequest
+    | CallRequest
+    | ReplyRequest
 )

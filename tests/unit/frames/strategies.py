@@ -3,7 +3,7 @@
 from hypothesis import strategies as st
 
 from l2sync import frames
-from l2sync.frames.updtree import Claim, InternalForm, Positions
+from l2sync.frames.updtree import Call, CallPart, Claim, InternalForm, Positions
 
 
 def unsigned(bits: int) -> st.SearchStrategy[int]:
@@ -39,6 +39,7 @@ pieces = st.builds(
 payloads = st.one_of(
     st.builds(frames.Digests, tuples_of(pieces)),
     st.builds(frames.Waiting, st.integers(0, 2**32 - 1), tuples_of(octets)),
+    st.builds(Call, unsigned(64), st.sampled_from(CallPart), st.binary(max_size=100)),
     st.builds(Positions, st.sampled_from(Claim), unsigned(32), tuples_of(st.tuples(unsigned(64), unsigned(64)))),
     st.builds(frames.Ask, tuples_of(st.tuples(octets, st.booleans()))),
     st.builds(frames.Entries, st.booleans(), unsigned(32), tuples_of(octets)),
