@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from tests.rig.quorum.faults import found_quorum
 from tests.rig.quorum.faults import run as command
 
 from .in_process import poll
+from .test_earlier_version import unpack
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Make = Callable[[int], Cluster]
@@ -35,8 +37,7 @@ def spread(made: Cluster, files: list[Path], *step: str) -> None:
     for agent, file in zip(made.agents, files, strict=True):
         if file != files[0]:
             shutil.copy(files[0], file)
-        # A peer's ping tells of its keys: until then a reload that relies on them is refused.
-        assert wait(lambda agent=agent: poll(agent, "reload").returncode == 0), agent.ask("reload").stderr
+        assert (done := poll(agent, "reload")).returncode == 0, done.stderr
         (agent.tree / f"{step[0]}-{agent.number}").write_text("written during the step")
 
 
@@ -71,8 +72,11 @@ def test_the_key_is_replaced_in_three_steps_and_nobody_is_lost_for_a_moment(clus
     assert wait(lambda: alone(made.agents[0])), "the old key opens nothing any more"
 
 
-def test_a_key_is_replaced_by_one_copy_and_two_settings_also_for_a_host_that_restarts(cluster: Make) -> None:
+def test_a_key_is_replaced_by_one_copy_and_two_settings_also_for_a_host_that_restarts(
+    cluster: Make, place: Path
+) -> None:
     made = cluster(3)
+    made.agents[1].code = unpack("dc18690b", place / "earlier")
     files = with_own_keys(made)
     found_quorum(made, 1)
     first, _, third = made.agents
@@ -80,11 +84,11 @@ def test_a_key_is_replaced_by_one_copy_and_two_settings_also_for_a_host_that_res
     spread(made, files, "--add")
     assert "key 1 is in use" in command(third, "setting", "set", "l2sync/key/drop", "1").stderr
     for setting, value, left in (("use", "2", [2, 1]), ("drop", "1", [2])):
-        # A peer's ping tells of its keys: until then the step is refused.
-        order = ("setting", "set", f"l2sync/key/{setting}", value)
-        assert wait(lambda order=order: poll(third, *order).returncode == 0), command(third, *order).stderr
-        assert wait(lambda left=left: all(keys(agent) == left for agent in made.agents))
-        made.flush()
+        order = ("setting", "set", f"l2sync/key/{setting}", value, "--timeout", "2m")
+        assert (done := poll(third, *order)).returncode == 0 and not done.stdout, done.stderr
+        assert [keys(agent) for agent in made.agents] == [left] * 3, "the command has waited for all"
+        assert poll(third, *order).stdout.startswith("nothing changed: ")
+    made.flush()
     # Its file still has the old key in the first place
     third.end()
     third.start()
@@ -112,8 +116,15 @@ def test_a_step_taken_too_early_is_refused_and_harms_nobody(cluster: Make) -> No
     made.start()
     made.settle()
     assert run(["keygen", "--add", str(files[0])]) == run(["keygen", "--use", "2", str(files[0])]) == 0
-    assert wait(lambda: "web1 knows no key 2" in poll(made.agents[0], "reload").stderr)
+    assert wait(lambda: "web1 knows no key 2" in poll(made.agents[0], "reload", "--timeout", "0").stderr)
     made.flush()
+    # With time to wait, it succeeds when the other host has caught up
+    command = made.agents[0].command("reload", "--timeout", "2m")
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as early:
+        assert early.stderr is not None and "waiting: " in early.stderr.readline()
+        shutil.copy(files[0], files[1])
+        assert run(["keygen", "--use", "1", str(files[1])]) == poll(made.agents[1], "reload").returncode == 0
+    assert early.returncode == 0 and keys(made.agents[0]) == [2, 1]
 
 
 @pytest.mark.extended

@@ -60,10 +60,13 @@ def write_key(path: Path, keys: Mapping[int, bytes] | None = None) -> None:
         raise
 
 
-def add_key(path: Path) -> int:
-    """Append a new random key; returns its id. It only decrypts until `use_key`. Raises ConfigError, OSError."""
+def add_key(path: Path, key_id: int | None = None) -> int:
+    """Append a new random key, which only decrypts until `use_key`. Raises ConfigError, OSError.
+
+    Returns its id: ``key_id`` if that is free, or else the next free one.
+    """
     keys = read_keys(path)
-    free = (max(keys) + 1) % 256
+    free = (max(keys) + 1) % 256 if key_id is None else key_id
     while free in keys:
         free = (free + 1) % 256
     _replace(path, {**keys, free: secrets.token_bytes(KEY_SIZE)})

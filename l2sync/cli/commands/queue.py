@@ -14,6 +14,7 @@ import click
 import msgspec
 
 from l2sync.base.time_units import SECOND
+from l2sync.cli.base.changes import say_unchanged
 from l2sync.cli.base.connection import agent, socket_option, stale_option
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
@@ -341,6 +342,10 @@ def names(name: str | None, number: int | None, delete: bool, socket: Path | Non
             raise click.UsageError(f"{name} is a number, and no name")
         Queue().convert(name, None, click.get_current_context())
         with agent(socket) as client:
+            numbers = {one.name: one.number for one in client.ask(QueuesQuery(), QueuesInfo).queues}
+            if numbers.get(name) == number:
+                say_unchanged(f"{'no queue' if delete else f'queue {number}'} is named {name}")
+                return
             client.request(NameQueueQuery(name, number))
             if not delete:
                 _warn_of_similar(client, name)

@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 import msgspec
 
+from l2sync.cli.base.changes import if_exists_option, note_change, say_changed, say_if_unchanged, say_unchanged
 from l2sync.cli.base.connection import agent, socket_option
 from l2sync.cli.base.exit_codes import Code
 from l2sync.cli.base.mixed_group import GroupClient, group_options
@@ -45,8 +46,15 @@ quorum.add_command(restore)
 @click.option("--anyway", is_flag=True, help="Start it although a node that may be in another one is away or silent.")
 @socket_option
 def start(anyway: bool, socket: Path | None) -> None:
-    """Start a quorum with this host as its only member. Do this once in a cluster."""
+    """Start a quorum with this host as its only member. Do this on one host of a cluster.
+
+    On a member of a quorum that has a majority, it changes nothing.
+    """
     with agent(socket) as client:
+        info = client.ask(QuorumStatusQuery(), QuorumInfo)
+        if info.role != "none" and info.locks is not None:
+            say_unchanged("this host is a member of the quorum")
+            return
         client.request(QuorumStartQuery(anyway))
     say("this host is a quorum of one now; add others: l2sync quorum add NODE")
 
@@ -60,25 +68,34 @@ def add(nodes: Sequence[str], socket: Path | None) -> None:
     A member that is not on this segment is named by its URL, such as http://10.0.0.9:10000, and reached through
     `l2sync gate`.
     """
-    _change(nodes, True, socket)
+    with agent(socket) as client:
+        # One that is online without voting has lost its log, and is added again.
+        members = {one.name for one in client.ask(QuorumStatusQuery(), QuorumInfo).members if not one.online}
+        for node in nodes:
+            client.request(QuorumMemberQuery(node, True))
+            if node not in members:
+                note_change()
+            say(f"{node} is a member")
+    say_if_unchanged("the quorum has these members")
 
 
 @quorum.command()
 @click.argument("nodes", metavar="NODE...", nargs=-1, required=True)
+@if_exists_option
 @socket_option
-def remove(nodes: Sequence[str], socket: Path | None) -> None:
+def remove(nodes: Sequence[str], if_exists: bool, socket: Path | None) -> None:
     """Remove the nodes named NODE from the members.
 
     That is refused if the remaining members that are here would be no majority.
     """
-    _change(nodes, False, socket)
-
-
-def _change(nodes: Sequence[str], add: bool, socket: Path | None) -> None:
     with agent(socket) as client:
+        if if_exists and (info := client.ask(QuorumStatusQuery(), QuorumInfo)).members and info.locks is not None:
+            members = {*(one.name for one in info.members), *info.awaited}
+            nodes = [node for node in nodes if node in members]
         for node in nodes:
-            client.request(QuorumMemberQuery(node, add))
-            say(f"{node} is {'a member' if add else 'no longer a member'}")
+            client.request(QuorumMemberQuery(node, False))
+            say_changed(f"{node} is no longer a member")
+    say_if_unchanged("the quorum has no such member")
 
 
 @quorum.command()

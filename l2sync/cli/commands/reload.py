@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import re
+import time
 from pathlib import Path
 
 import click
 
 from l2sync.cli.base.connection import agent, socket_option
 from l2sync.cli.base.output import say
+from l2sync.client.blocking import Client
+from l2sync.client.errors import RequestFailed
 from l2sync.schema.requests import ReloadQuery
+
+from .key_rotation import POLL_S, keys_by_host, timeout_option
+
+_EARLY_STEP = re.compile("has not announced its keys|knows no key|still seals with key")
+"""The objections of `node.safety.key_rotation` that end when a peer catches up. No release gives them a code."""
 
 
 @click.command()
+@timeout_option
 @socket_option
-def reload(socket: Path | None) -> None:
+def reload(timeout: float, socket: Path | None) -> None:
     """Make the agent reload its configuration and its key file.
 
     If one of them has a fault, the command names it, and the agent keeps its settings. It also refuses keys that would
@@ -22,8 +32,29 @@ def reload(socket: Path | None) -> None:
 
     The gate reads [gate] and [overlay] again at SIGHUP. `systemctl reload l2sync` reloads both.
     \f
-    The command returns when the new settings are in force, or exits with 1.
+    The command returns when the new settings are in force, or exits with 1. In a key rotation it waits for hosts that
+    have yet to take the step before.
     """
     with agent(socket) as client:
-        client.request(ReloadQuery())
+        try:
+            client.request(ReloadQuery())
+        except RequestFailed as error:
+            if not timeout or not _EARLY_STEP.search(str(error)):
+                raise
+            say(f"l2sync: waiting: {str(error).splitlines()[0]}", err=True)
+            _retry(client, time.monotonic() + timeout)
     say("the configuration and the keys are reloaded")
+
+
+def _retry(client: Client, deadline: float) -> None:
+    """Reload whenever a host's keys have changed: not more often, as each refusal is logged. Raises RequestFailed."""
+    while True:
+        keys = keys_by_host(client)
+        try:
+            client.request(ReloadQuery())
+            return
+        except RequestFailed as error:
+            if not _EARLY_STEP.search(str(error)) or time.monotonic() >= deadline:
+                raise
+        while keys_by_host(client) == keys and time.monotonic() < deadline:
+            time.sleep(POLL_S)

@@ -5,19 +5,25 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import click
 import msgspec
 
+from l2sync.base.values import portable_rate
+from l2sync.cli.base.changes import say_unchanged
 from l2sync.cli.base.connection import agent, socket_option, stale_option
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.mixed_group import GroupClient, group_options
 from l2sync.cli.base.output import printable, say, say_json
+from l2sync.client.blocking import Client
 from l2sync.schema.quorum import GetSettingQuery, SetSettingQuery, SettingInfo, SettingsInfo, SettingsQuery
 from l2sync.schema.shown import shown_setting
 
+from .key_rotation import DROP_KEY, USE_KEY, KeyStep, timeout_option
+
+_MAX_RATE = "l2sync/max_rate"
 _AGAIN_S = 1.0
 _WATCH_S = 30.0
 """A watch asks again after this time, also if nothing has changed."""
@@ -81,17 +87,42 @@ def get(group: GroupClient | None, name: str, as_json: bool, stale: bool, socket
 @click.argument("value")
 @_if
 @_json
+@timeout_option
 @socket_option
 @click.pass_obj
 def set_(
-    group: GroupClient | None, name: str, value: str, version: int | None, as_json: bool, socket: Path | None
+    group: GroupClient | None,
+    name: str,
+    value: str,
+    version: int | None,
+    as_json: bool,
+    timeout: float,
+    socket: Path | None,
 ) -> None:
-    """Set NAME to VALUE. Exit status 1: it does not have the version that --if names."""
+    """Set NAME to VALUE. Exit status 1: it does not have the version that --if names.
+
+    Without --if, a setting that has this value keeps its version. A step of a key rotation waits until the online hosts
+    are ready for it, and then until they have taken it.
+    """
     if group:
         _without_versions(as_json or version is not None)
         group.change(name, value)
         return
-    _change(SetSettingQuery(name, os.fsencode(value), version), as_json, socket)
+    query = SetSettingQuery(name, os.fsencode(value), version)
+    with agent(socket) as client:
+        if name in (USE_KEY, DROP_KEY):
+            step = KeyStep(client, name, value, timeout)
+            step.wait_until_safe()
+            _change(client, query, as_json, lambda old: bool(old.version) and step.is_ordered(old.value))
+            step.wait_until_taken(client.ask(GetSettingQuery(name), SettingInfo).value.decode(errors="replace"))
+        else:
+            _change(client, query, as_json, lambda old: bool(old.version) and old.value == _as_stored(name, value))
+
+
+def _as_stored(name: str, value: str) -> bytes:
+    with contextlib.suppress(ValueError):  # the agent says what is wrong
+        value = portable_rate(value) if name == _MAX_RATE else value
+    return os.fsencode(value)
 
 
 @setting.command()
@@ -106,7 +137,8 @@ def unset(group: GroupClient | None, name: str, version: int | None, as_json: bo
         _without_versions(as_json or version is not None)
         group.change(name, None)
         return
-    _change(SetSettingQuery(name, None, version), as_json, socket)
+    with agent(socket) as client:
+        _change(client, SetSettingQuery(name, None, version), as_json, lambda old: not old.version)
 
 
 def _without_versions(asked: bool) -> None:
@@ -115,8 +147,11 @@ def _without_versions(asked: bool) -> None:
         raise Failure("a group of other programs has no versions: leave out --if and --json", Code.USAGE)
 
 
-def _change(query: SetSettingQuery, as_json: bool, socket: Path | None) -> None:
-    with agent(socket) as client:
+def _change(client: Client, query: SetSettingQuery, as_json: bool, is_wanted: Callable[[SettingInfo], bool]) -> None:
+    # A compare-and-swap always writes, so that only one of two that race can succeed.
+    if query.version is None and is_wanted(done := client.ask(GetSettingQuery(query.name), SettingInfo)):
+        say_unchanged(f"{query.name} {'has this value' if done.version else 'is not set'}", err=as_json)
+    else:
         done = client.ask(query, SettingInfo)
     if as_json:
         say_json(msgspec.json.encode({"name": done.name, "version": done.version}))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 import time
@@ -16,6 +17,7 @@ import trio
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.base.decoders import json_decoder
+from l2sync.cli.base.changes import if_exists_option, note_change, say_changed, say_if_unchanged, say_unchanged
 from l2sync.cli.base.connection import agent, control_socket, socket_option, stale_option
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
@@ -25,9 +27,18 @@ from l2sync.cli.base.parameters import FILE, Duration, NumberRange, Size, choice
 from l2sync.cli.base.wrapped_command import Wrapper, given_command, wrapped
 from l2sync.cli.commands.workload_launch import launch
 from l2sync.cli.status.workloads import refusal_notes, render_workloads
+from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.entry_point import command_line
-from l2sync.schema.workloads import MAX_TIME_S, HealthCheck, Workload, WorkloadInfo, is_command_unit, stop_timeout_s
+from l2sync.schema.workloads import (
+    DEFAULT_USER,
+    MAX_TIME_S,
+    HealthCheck,
+    Workload,
+    WorkloadInfo,
+    is_command_unit,
+    stop_timeout_s,
+)
 from l2sync.workloads import drain as draining
 from l2sync.workloads.incidents import last_incident
 from l2sync.workloads.remote_logs import TIMEOUT_S, fetch_log
@@ -44,6 +55,19 @@ _REFUSED_S = 5.0
 """How long all hosts must refuse a workload before waiting ends. Their offers may be about to change (s)."""
 _PROOF_S = 1.0
 """A program that runs for this time is believed to run (s)."""
+_DECLARED_FIELDS = (
+    "command",
+    "engine",
+    "unit",
+    "user",
+    "tree",
+    "cpu",
+    "memory",
+    "rights",
+    "stop_timeout_s",
+    "health_check",
+)
+"""What `add` sets, and `start`, `stop` and `move` leave alone."""
 
 _no_wait = click.option("--no-wait", is_flag=True, help="Do not wait until that is done.")
 
@@ -137,13 +161,39 @@ def add(ctx: click.Context, /, name: str, stopped: bool, no_wait: bool, socket: 
 
     One host starts it in the tree's directory. If that host fails, another one does. COMMAND has the fencing token in
     L2SYNC_TOKEN, which only grows.
+
+    Repeating it changes nothing, also if the workload was stopped or moved since. Another declaration is refused.
     """
     wanted: Literal["stopped", "running"] = "stopped" if stopped else "running"
     given["health_check"] = _pop_health_check(given)
     given["stop_timeout_s"] = given["stop_timeout_s"] or 0
     new = Workload(name=name, command=tuple(given_command(ctx)), wanted=wanted, **given)
-    _ask(socket, lambda store: store.add(new))
+    if (old := _ask(socket, lambda store: _declare(store, new))) is not None:
+        _report(socket, name, old.wanted, no_wait)
+        elsewhere = f"; for another host: l2sync workload move {name} {new.host}" * (new.host not in ("", old.host))
+        say_unchanged(f"{name} is declared, and to be {old.wanted}{elsewhere}")
+        return
     _report(socket, name, "stopped" if stopped else "running", no_wait, is_new=is_command_unit(new))
+
+
+async def _declare(store: WorkloadStore, new: Workload) -> Workload | None:
+    """Add a workload, or return the equal one that exists. Raises Failure if that differs."""
+    if (old := (await store.all()).get(new.name)) is None:
+        try:
+            await store.add(new)
+            return None
+        except RequestFailed as error:
+            # Another host may have run the same line just now.
+            if error.code != "exists" or (old := (await store.all()).get(new.name)) is None:
+                raise
+    if is_command_unit(new):
+        new = msgspec.structs.replace(new, user=new.user or DEFAULT_USER)
+    if differing := [field for field in _DECLARED_FIELDS if getattr(old, field) != getattr(new, field)]:
+        raise Failure(
+            f"there is a workload {new.name} already, which differs in: {', '.join(differing)}; "
+            f"to replace it, first run: l2sync workload remove {new.name}"
+        )
+    return old
 
 
 @workload.command()
@@ -156,8 +206,13 @@ def start(name: str, host: str, force: bool, no_wait: bool, socket: Path | None)
     """Have the workload NAME run."""
     if force and not host:
         raise click.UsageError("--force needs --host: name the host whose tree is to be used")
-    _ask(socket, lambda store: store.start(name, host, force))
+    old = _ask(socket, lambda store: store.get(name))
+    is_wanted = old.wanted == "running" and host in ("", old.host) and not (force or old.forced)
+    if not is_wanted:
+        _ask(socket, lambda store: store.start(name, host, force))
     _report(socket, name, "running", no_wait)
+    if is_wanted:
+        say_unchanged(f"{name} is to be running")
 
 
 @workload.command()
@@ -167,8 +222,12 @@ def start(name: str, host: str, force: bool, no_wait: bool, socket: Path | None)
 def stop(name: str, no_wait: bool, socket: Path | None) -> None:
     """Have the workload NAME end, and stay so."""
     before = _find(socket, name)
-    _ask(socket, lambda store: store.stop(name))
+    is_wanted = before is not None and before.workload.wanted == "stopped"
+    if not is_wanted:
+        _ask(socket, lambda store: store.stop(name))
     _report(socket, name, "stopped", no_wait, before=before)
+    if is_wanted:
+        say_unchanged(f"{name} is to be stopped")
 
 
 @workload.command()
@@ -210,10 +269,18 @@ def drain(node: str, timeout: float | None, no_wait: bool, socket: Path | None) 
     A workload that no other host can run keeps running, and the command fails. NODE stays drained until undrain, also
     over reboots.
     """
+    was_drained = False
+    with contextlib.suppress(Failure):  # unlike this question, draining outlasts an election
+        was_drained = node in _call(socket, draining.drained_hosts)
+    if not was_drained:
+        note_change()
     for one in _call(socket, lambda client: draining.drain(client, node, 0 if no_wait else timeout)):
-        say(f"{one.workload.name} runs on {one.host}" if one.state == "running" else f"{one.workload.name} is stopped")
+        say_changed(
+            f"{one.workload.name} runs on {one.host}" if one.state == "running" else f"{one.workload.name} is stopped"
+        )
     if not no_wait:
         say(f"{node} is drained")
+    say_if_unchanged(f"{node} starts no workloads")
 
 
 @workload.command()
@@ -221,15 +288,20 @@ def drain(node: str, timeout: float | None, no_wait: bool, socket: Path | None) 
 @socket_option
 def undrain(node: str, socket: Path | None) -> None:
     """Let the host NODE run workloads again. None moves back."""
+    report = say if node in _call(socket, draining.drained_hosts) else say_unchanged
     _call(socket, lambda client: draining.undrain(client, node))
-    say(f"{node} may run workloads")
+    report(f"{node} may run workloads")
 
 
 @workload.command()
 @click.argument("name")
+@if_exists_option
 @socket_option
-def remove(name: str, socket: Path | None) -> None:
+def remove(name: str, if_exists: bool, socket: Path | None) -> None:
     """Remove the workload NAME. The host that runs it ends it."""
+    if if_exists and name not in _ask(socket, WorkloadStore.all):
+        say_unchanged(f"there is no workload {name}")
+        return
     _ask(socket, lambda store: store.remove(name))
 
 

@@ -11,6 +11,7 @@ import trio
 
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import Config
+from l2sync.cli.base.changes import say_if_unchanged, say_unchanged
 from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import systemctl
 from l2sync.cli.setup.installed_unit import installed_unit
@@ -57,7 +58,9 @@ def gate() -> None:
         if config is not None and settings is not None and settings.workloads:
             changed.append(change_config(config, {"gate.workloads": []}))
             reload_agent(config)
-        say(f"no longer on this host: {', '.join(lost)}" if any(changed) else "the gate is disabled already")
+        if any(changed):
+            say(f"no longer on this host: {', '.join(lost)}")
+        say_if_unchanged("the gate is disabled already")
 
 
 @disable.command()
@@ -84,7 +87,8 @@ def workloads(engines: Sequence[str]) -> None:
                 since = time.time()
                 _withdraw(config, dropped)
                 wait_for_gate(settings, since)
-        say(f"this host runs workloads of the engines: {', '.join(kept)}" if kept else "this host runs no workloads")
+        report = say if dropped else say_unchanged
+        report(f"this host runs workloads of the engines: {', '.join(kept)}" if kept else "this host runs no workloads")
 
 
 @disable.command()
@@ -94,7 +98,7 @@ def witness() -> None:
         if disable_unit(WITNESS):
             say("it no longer votes; if it is still a member, run on a host of its cluster: l2sync quorum remove URL")
         else:
-            say("the witness is disabled already")
+            say_unchanged("the witness is disabled already")
 
 
 def _withdraw(config: Config, engines: Collection[str]) -> None:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.file import Config
 from l2sync.base.addresses import is_loopback
+from l2sync.cli.base.changes import say_if_unchanged
 from l2sync.cli.base.connection import agent
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.gate_settings import require_gate_packages
@@ -73,6 +74,7 @@ def enable_agent() -> None:
             reload_agent(config)
         port = f"UDP port {config.cluster.port}" if config.cluster.uses_udp else "no UDP port"
         say(f"the agent runs, and listens on {port}")
+        say_if_unchanged("the agent is enabled")
 
 
 @enable.command()
@@ -99,6 +101,7 @@ def gate(listen: Sequence[str], token_file: Path | None) -> None:
         _say_address(start_gate(config, changes))
         if not _has_quorum(config):
             say("next, for workloads, queues, settings or segments, on one host: l2sync quorum start")
+        say_if_unchanged("the gate is enabled")
 
 
 @enable.command()
@@ -148,6 +151,7 @@ def workloads(engines: Sequence[str], users: Sequence[str]) -> None:
             say(f"the engine systemd may run commands as: {', '.join(users)} (for more: --allow-user NAME)")
         _say_address(url)
         _say_next_workload(config, engines[-1], users)
+        say_if_unchanged("workloads are enabled")
 
 
 @enable.command()
@@ -176,6 +180,7 @@ def witness(cluster: str | None, listen: Sequence[str]) -> None:
         say(f"    l2sync service enable gate --token-file {TOKEN_FILE}")
         say("then on one of them, with the other one's name:")
         say(["    l2sync quorum start", f"    l2sync quorum add NODE {_public_url(settings)}"])
+        say_if_unchanged("the witness is enabled")
 
 
 def _public_url(settings: HttpSettings) -> str:

@@ -14,9 +14,9 @@ from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config
 from l2sync.agent.host.control_group import control_group_id
+from l2sync.cli.base.changes import say_changed
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.gate_settings import gate_files
-from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import systemctl
 from l2sync.cli.setup.gate_service import Credentials, access_faults, gate_credentials
 from l2sync.cli.setup.installed_unit import InstalledUnit, installed_unit
@@ -54,17 +54,17 @@ def create_account(needs_fixed_user: bool) -> None:
         grp.getgrnam(GROUP)
     except KeyError:
         _sysusers(f"g {GROUP} -")
-        say(f"created the group {GROUP}")
+        say_changed(f"created the group {GROUP}")
     with suppress(KeyError):
         if pwd.getpwnam(USER).pw_uid not in _DYNAMIC_IDS:
             return
     if is_active(GATE):
         if not needs_fixed_user:
             return
-        say(f"stopping {GATE} to give it a fixed user")
+        say_changed(f"stopping {GATE} to give it a fixed user")
     systemctl("stop", GATE)
     _sysusers(f'u {USER} - "l2sync gate"')
-    say(f"created the user {USER}")
+    say_changed(f"created the user {USER}")
 
 
 def _sysusers(line: str) -> None:
@@ -107,7 +107,7 @@ def _grant(gate: Credentials, path: Path) -> None:
     path.chmod(mode)  # first, so that the new group never has the old one's rights
     os.chown(path, -1, group)
     path.chmod(mode | bit)
-    say(f"gave {path} the group {GROUP} and the mode {mode | bit:04o}")
+    say_changed(f"gave {path} the group {GROUP} and the mode {mode | bit:04o}")
 
 
 def _has_acl(path: Path) -> bool:

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import Config, load_config, parse_config
 from l2sync.agent.host.control_group import control_group_id
+from l2sync.cli.base.changes import say_changed
 from l2sync.cli.base.connection import agent
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_settings import parse_gate_settings, read_gate_settings, read_overlay_settings
@@ -100,7 +101,7 @@ def change_config(config: Config, changes: Changes) -> bool:
 
     changed = edit_file(Path(config.file), changes, validate)
     for name, value in changed.items():
-        say(f"set {assignment(name, value)} in {config.file}")
+        say_changed(f"set {assignment(name, value)} in {config.file}")
     return bool(changed)
 
 

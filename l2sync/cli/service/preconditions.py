@@ -7,8 +7,8 @@ import shlex
 import sys
 from pathlib import Path
 
+from l2sync.cli.base.changes import say_unchanged
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import is_booted
 from l2sync.system.installation import DEB_PREFIX
 
@@ -17,7 +17,7 @@ def is_needed(command: str) -> bool:
     """Whether this copy manages the host's units; if not, says why. Raises Failure if it may not, or cannot."""
     if Path(sys.prefix) == DEB_PREFIX:
         hint = "; to remove them: apt remove l2sync" if command == "remove" else ""
-        say(f"nothing to do: the services belong to the Debian package{hint}")
+        say_unchanged(f"the services belong to the Debian package{hint}")
         return False
     if (DEB_PREFIX / "pyvenv.cfg").exists():
         reason = f"the Debian package l2sync provides this host's services, and this is another copy ({sys.prefix})"

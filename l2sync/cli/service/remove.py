@@ -6,6 +6,7 @@ from contextlib import suppress
 
 import click
 
+from l2sync.cli.base.changes import say_unchanged
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import systemctl
@@ -25,7 +26,7 @@ def remove() -> None:
         return
     files = MarkedFiles()
     if not (paths := files.find()):
-        say(f'nothing to do: no file has the line "{MARKER}"')
+        say_unchanged(f'no file has the line "{MARKER}"')
         return
     units, instances = unit_names(paths)
     if units:

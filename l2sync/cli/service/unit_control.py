@@ -13,8 +13,8 @@ from functools import partial
 from pathlib import Path
 
 from l2sync.agent.config.errors import ConfigError
+from l2sync.cli.base.changes import say_changed
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import is_booted, systemctl, unit_properties
 from l2sync.system.listeners import absent_addresses
 
@@ -79,7 +79,7 @@ def enable_unit(unit: str) -> None:
     """Let a unit start at boot."""
     if not is_enabled(unit):
         systemctl("enable", unit)
-        say(f"enabled {unit}")
+        say_changed(f"enabled {unit}")
 
 
 def start_unit(unit: str, restart_reason: str = "") -> bool:
@@ -93,7 +93,7 @@ def start_unit(unit: str, restart_reason: str = "") -> bool:
         systemctl("restart", unit)
     except Failure:
         raise with_journal(unit, f"{unit} does not start") from None
-    say(f"restarted {unit} {restart_reason}" if running else f"started {unit}")
+    say_changed(f"restarted {unit} {restart_reason}" if running else f"started {unit}")
     return True
 
 
@@ -102,10 +102,10 @@ def disable_unit(unit: str) -> bool:
     enabled, activity = is_enabled(unit), state(unit, "ActiveState")
     if enabled:
         systemctl("disable", unit)
-        say(f"disabled {unit}")
+        say_changed(f"disabled {unit}")
     if running := activity not in ("inactive", "failed"):
         systemctl("stop", unit)
-        say(f"stopped {unit}")
+        say_changed(f"stopped {unit}")
     if state(unit, "ActiveState") == "failed":
         systemctl("reset-failed", unit)
     return enabled or running
@@ -120,10 +120,10 @@ def write_drop_in(unit: str, name: str, lines: Sequence[str]) -> None:
         file.parent.chmod(0o755)
         file.write_text(text)
         file.chmod(0o644)
-        say(f"wrote {file}: {', '.join(lines)}")
+        say_changed(f"wrote {file}: {', '.join(lines)}")
     elif not lines and file.exists():
         file.unlink()
-        say(f"removed {file}")
+        say_changed(f"removed {file}")
     else:
         return
     systemctl("daemon-reload")

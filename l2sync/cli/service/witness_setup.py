@@ -7,8 +7,8 @@ import stat
 from functools import partial
 from pathlib import Path
 
+from l2sync.cli.base.changes import say_changed
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.output import say
 from l2sync.cli.setup.config_edit import Changes, assignment, edit_file
 from l2sync.gate.http.settings import HttpSettings
 from l2sync.system.replace_file import replace_file
@@ -37,18 +37,18 @@ def write_witness_files(changes: Changes) -> tuple[WitnessSettings, bool]:
             DEFAULT_FILE.parent.chmod(0o755)
         replace_file(DEFAULT_FILE, "\n".join(lines).encode(), 0o644)
     for name, value in changes.items():
-        say(f"set {assignment(name, value)} in {DEFAULT_FILE}")
+        say_changed(f"set {assignment(name, value)} in {DEFAULT_FILE}")
     settings = load_witness_settings(DEFAULT_FILE)
     if not (mode := stat.S_IMODE(DEFAULT_FILE.stat().st_mode)) & stat.S_IROTH:
         DEFAULT_FILE.chmod(mode | stat.S_IROTH)  # it has no secret, and the service has a dynamic user
-        say(f"made {DEFAULT_FILE} readable for the service")
+        say_changed(f"made {DEFAULT_FILE} readable for the service")
     return settings, _create_token() or bool(changes)
 
 
 def _create_token() -> bool:
     if missing := not TOKEN_FILE.exists():
         replace_file(TOKEN_FILE, f"{secrets.token_hex(32)}\n".encode(), 0o600)
-        say(f"created the token {TOKEN_FILE}")
+        say_changed(f"created the token {TOKEN_FILE}")
     try:
         HttpSettings(token_file=str(TOKEN_FILE)).token()
     except SettingsError as error:

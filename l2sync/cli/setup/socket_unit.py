@@ -10,8 +10,8 @@ from pathlib import Path
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.file import ClusterSection, Config
 from l2sync.base.peer_address import DEFAULT_UDP_PORT
+from l2sync.cli.base.changes import say_changed
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import is_booted, systemctl, unit_properties
 from l2sync.link.udp.udp_socket import bind_udp
 from l2sync.system.replace_file import replace_file
@@ -68,7 +68,7 @@ def _update(file: Path, text: str) -> bool:
                 file.parent.rmdir()
     except OSError as error:
         raise Failure(f"{file}: {error.strerror}") from None
-    say(f"{'wrote' if text else 'removed'} {file}")
+    say_changed(f"{'wrote' if text else 'removed'} {file}")
     return True
 
 

@@ -15,6 +15,7 @@ import click
 import msgspec
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
+from l2sync.cli.base.changes import if_exists_option, say_unchanged
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_settings import load_gate_settings
 from l2sync.cli.base.output import printable, say, say_json
@@ -55,7 +56,8 @@ def token() -> None:
 def add(name: str, role: RoleName, config: Path) -> None:
     """Make a token for NAME, and print it. It can't be shown again, because only its hash is stored.
 
-    It is valid at once. Clients send it in the header `Authorization: Bearer TOKEN`.
+    It is valid at once. Clients send it in the header `Authorization: Bearer TOKEN`. If NAME has a token with this
+    role, that stays valid, and standard output is empty.
     """
     from l2sync.gate.http.tokens import new_token
 
@@ -63,7 +65,13 @@ def add(name: str, role: RoleName, config: Path) -> None:
         raise Failure(f"{name!r} is no name: use 1 to {_LONGEST_NAME} printable characters", Code.USAGE)
     with _changing(_file(config)) as tokens:
         if name in tokens:
-            raise Failure(f"{name} has a token already; to replace it: l2sync token remove, then add")
+            state = (
+                f"{name} has a token with the role {tokens[name].role}; to replace it: l2sync token remove, then add"
+            )
+            if tokens[name].role != role:
+                raise Failure(state)
+            say_unchanged(state, err=True)
+            return
         text, tokens[name] = new_token(role, datetime.datetime.now(datetime.UTC).date().isoformat())
     say(text)
 
@@ -85,10 +93,14 @@ def list_(as_json: bool, config: Path) -> None:
 
 @token.command()
 @click.argument("name")
+@if_exists_option
 @_config
-def remove(name: str, config: Path) -> None:
+def remove(name: str, if_exists: bool, config: Path) -> None:
     """Remove the token of NAME. From then on, the gate refuses it."""
     with _changing(_file(config)) as tokens:
+        if if_exists and name not in tokens:
+            say_unchanged(f"no token has the name {name}")
+            return
         if tokens.pop(name, None) is None:
             raise Failure(f"no token has the name {name}; see l2sync token list")
     say(f"the token of {name} is no longer valid")
@@ -119,8 +131,10 @@ def _changing(file: Path) -> Iterator[dict[str, Token]]:
         with open(file.with_name(f".{file.name}.lock"), "ab", opener=partial(os.open, mode=0o600)) as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             tokens = _read(file)
+            before = dict(tokens)
             yield tokens
-            replace_file(file, write_tokens(tokens), _MODE)
+            if tokens != before:
+                replace_file(file, write_tokens(tokens), _MODE)
     except OSError as error:
         remedy = "; run this as root" if isinstance(error, PermissionError) else ""
         raise Failure(f"{file}: {error.strerror}{remedy}") from None

@@ -25,6 +25,7 @@ from l2sync.schema.quorum import (
     QuorumInfo,
     QuorumMemberQuery,
     QuorumStartQuery,
+    QuorumStatusQuery,
     ReleaseLeaseQuery,
     RenewLeaseQuery,
     SetSettingQuery,
@@ -201,12 +202,13 @@ def test_a_version_that_no_setting_can_have_is_wrong_usage(l2sync: Run) -> None:
 
 
 def test_the_members_are_chosen(agent: FakeAgent, l2sync: Run) -> None:
-    agent.answer = lambda query: success()
+    agent.answer = lambda query: success(QuorumInfo("none"))
     assert l2sync("quorum", "start")[0] == 0
     assert l2sync("quorum", "add", "web2", "web3")[:2] == (0, "web2 is a member\nweb3 is a member\n")
     assert l2sync("quorum", "remove", "web3")[:2] == (0, "web3 is no longer a member\n")
     added = [QuorumMemberQuery("web2", True), QuorumMemberQuery("web3", True)]
-    assert agent.asked == [QuorumStartQuery(), *added, QuorumMemberQuery("web3", False)]
+    changes = [query for query in agent.asked if query != QuorumStatusQuery()]
+    assert changes == [QuorumStartQuery(), *added, QuorumMemberQuery("web3", False)]
 
 
 INFO = QuorumInfo(
@@ -276,7 +278,7 @@ def test_settings_are_read_and_changed(agent: FakeAgent, l2sync: Run) -> None:
     assert told == {"name": "a", "version": 7, "value": "café\x1b", "value_base64": "Y2Fmw6kb"}
     assert l2sync("setting", "set", "a", "1", "--if", "7")[:2] == (0, "")
     assert json.loads(l2sync("setting", "unset", "a", "--json")[1]) == {"name": "a", "version": 7}
-    changed = [SetSettingQuery("a", b"1", 7), SetSettingQuery("a", None)]
+    changed = [SetSettingQuery("a", b"1", 7), GetSettingQuery("a"), SetSettingQuery("a", None)]
     assert agent.asked == [GetSettingQuery("a"), GetSettingQuery("a"), *changed]
 
 

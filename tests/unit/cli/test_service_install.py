@@ -224,7 +224,7 @@ def test_nothing_is_done_with_the_debian_package_without_systemd_or_without_root
     assert code == 78 and "apt remove l2sync" in error
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
     code, output, _ = l2sync("service", command)
-    assert code == 0 and output.startswith("nothing to do")
+    assert code == 0 and output.startswith("nothing changed")
 
 
 def test_the_help_says_where_the_manual_is(l2sync: Run) -> None:

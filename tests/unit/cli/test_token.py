@@ -52,7 +52,7 @@ def test_names_and_roles_are_listed(run: Run) -> None:
 @pytest.mark.parametrize(
     ("words", "code", "told"),
     [
-        (("add", "a", "--role", "read"), 1, "a has a token already; to replace it"),
+        (("add", "a", "--role", "admin"), 1, "a has a token with the role read; to replace it"),
         (("add", "b", "--role", "root"), 64, "read"),
         (("add", "", "--role", "read"), 64, "is no name"),
         (("add", "x\ny", "--role", "read"), 64, "is no name"),

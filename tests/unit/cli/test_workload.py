@@ -53,7 +53,7 @@ def test_the_list_says_where_a_workload_runs(quorum: QuorumSettings, l2sync: Com
 def test_a_command_says_when_it_is_done(quorum: QuorumSettings, l2sync: Command) -> None:
     l2sync(*ADD)
     quorum.run_on("web2")
-    assert l2sync("workload", "start", "shop")[:2] == (0, "shop runs on web2\n")
+    assert l2sync("workload", "start", "shop")[:2] == (0, "shop runs on web2\nnothing changed: shop is to be running\n")
     quorum.locks = []
     assert l2sync("workload", "stop", "shop")[:2] == (0, "shop is stopped\n")
 
