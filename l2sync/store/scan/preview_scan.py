@@ -35,16 +35,16 @@ class PreviewScan:
     """Whether the tree was kept in sync before, but its index is lost."""
 
 
-def glance(root: Path, index: Path, options: TreeOptions, author: str | None = None) -> PreviewScan:
-    """Scan a tree as the agent would at its start. ``index``: the path of its index. No agent may run.
+def glance(root: Path, index: Path | None, options: TreeOptions, author: str | None = None) -> PreviewScan:
+    """Scan a tree as the agent would at its start. ``index``: the path of its index, which no agent may use.
 
-    ``author``: this node's name.
+    Without one, the tree counts as new, whatever its marker says. ``author``: this node's name.
     File systems that are mounted within the tree aren't scanned. Raises OSError, sqlite3.Error.
     """
     with tempfile.TemporaryDirectory(prefix="l2sync-") as place:
         copy = Path(place, "index.db")
         for end in ("", "-wal"):
-            if os.path.exists(f"{index}{end}"):
+            if index is not None and os.path.exists(f"{index}{end}"):
                 shutil.copyfile(f"{index}{end}", f"{copy}{end}")
         with closing(Beneath(root)) as beneath, closing(open_index(copy, options.owners_by_name, author)) as own:
             beneath.home.only_look(os.open(place, DIRECTORY))
@@ -56,7 +56,7 @@ def glance(root: Path, index: Path, options: TreeOptions, author: str | None = N
             passed_over = (
                 found.unreadable | unnamed | dict.fromkeys(found.unsettled, "it is being changed at this moment")
             )
-            lost = not known and os.path.lexists(os.path.join(os.fsencode(root), MARKER))
+            lost = index is not None and not known and os.path.lexists(os.path.join(os.fsencode(root), MARKER))
             # The copy area is in the private directory, which a preview doesn't open.
             seen = [one for one in seen if not (options.copies_aside and one.deleted and has_copy_name(one.path))]
             return PreviewScan(known, seen, own.replica, passed_over, lost)
