@@ -135,6 +135,11 @@ def signed_size(signed: bytes) -> int:
     return int.from_bytes(signed[8:16], "big")
 
 
+def signed_mode(signed: bytes) -> int:
+    """The mode in a signature, with the file type; 0 if the signature is empty."""
+    return int.from_bytes(signed[40:44], "big")
+
+
 def signed_owner(signed: bytes) -> tuple[int, int, int] | None:
     """Mode, user and group in a signature; None if the signature is empty."""
     if not signed:
