@@ -36,9 +36,11 @@ start()
 def main(stage: str, *pythons: str) -> None:
     prefix = Path(stage + str(PREFIX))
     packages = prefix / "site-packages"
-    for python in pythons:
+    for number, python in enumerate(pythons, 1):
+        announce(f"fetching the wheels for Python {python} ({number} of {len(pythons)})")
         pip_install(BUILD / python, "--python-version", python, "--only-binary", ":all:", *locked("gate"))
         merge(BUILD / python, packages)
+    announce("building l2sync and its C module")
     # The locked setuptools builds what has no wheel.
     os.environ["PYTHONPATH"] = str(BUILD / "{}.{}".format(*sys.version_info))
     for name, arguments in (("sasl", locked("sasl")), ("l2sync", ["."])):
@@ -51,6 +53,10 @@ def main(stage: str, *pythons: str) -> None:
     subprocess.run([prefix / "bin/python", "-IBc", "import l2sync.native._compiled, l2sync.gate.wiring"], check=True)
     bundled = [one for one in distributions(path=[str(packages)]) if one.name != "l2sync"]
     LICENCES.write_text("".join(map(licence_section, sorted(bundled, key=lambda one: one.name.lower()))))
+
+
+def announce(step: str) -> None:
+    print(f"step: {step}", flush=True)
 
 
 def locked(name: str) -> list[str]:

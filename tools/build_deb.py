@@ -11,7 +11,8 @@ from datetime import UTC, datetime
 from email.utils import format_datetime
 from pathlib import Path
 
-from build_image import build_image, step
+from build_image import build_image
+from build_progress import run_in_steps, step
 
 from tests.rig.debian_roots import CACHE, BootstrapError, cached_root, configure_sources
 
@@ -27,16 +28,13 @@ def main(directory: Path, with_image: bool) -> None:
     changed = git("status", "--porcelain", "--untracked-files=no")
     commit = git("rev-parse", "HEAD")[:8] + (".changed" if changed else "")
     date = datetime.fromtimestamp(int(git("show", "--no-patch", "--no-show-signature", "--format=%ct")), UTC)
-    with step("preparing the build root"):
+    with step("preparing the build root (a minute or two the first time)"):
         root = mount_root()
     copy_working_tree(root / _SOURCE)
     set_version(root / _SOURCE, commit, date)
     # dpkg-buildpackage takes SOURCE_DATE_EPOCH from the changelog.
     build = ["chroot", root, "env", f"--chdir=/{_SOURCE}", "dpkg-buildpackage", "--build=binary", "--no-sign", "-nc"]
-    with step("building the package"):
-        done = subprocess.run(build, env=_ENVIRONMENT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, umask=0o022)
-    if done.returncode != 0:
-        sys.exit(f"{done.stdout.decode(errors='replace')}\ntools/package: the build has failed")
+    run_in_steps(build, _ENVIRONMENT)
     (package,) = (root / _SOURCE).parent.glob("*.deb")
     print(deliver(package, directory), flush=True)
     if with_image:
@@ -122,3 +120,5 @@ if __name__ == "__main__":
         main(Path(sys.argv[1]), "--image" in sys.argv[2:])
     except (BootstrapError, OSError, subprocess.CalledProcessError) as error:
         sys.exit(f"tools/package: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)

@@ -7,15 +7,13 @@ import hashlib
 import json
 import shutil
 import subprocess
-import sys
-import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from tests.rig.debian_roots import bootstrap
+from build_progress import step
+
+from tests.rig.debian_roots import bootstrap, default_sources
 
 NAME, TAG = "localhost/l2sync", "latest"
 """With `localhost`, no engine pulls a stranger's image if this one is not loaded."""
@@ -28,10 +26,6 @@ _OF_BUILD_HOST = (
     *("etc/apt/apt.conf.d/*mmdebstrap", "etc/dpkg/dpkg.cfg.d/*mmdebstrap", "var/log/*"),
 )
 _UNUSED = ("dev/*", "usr/share/info/*", "usr/share/locale/*", "usr/share/man/*")
-_SOURCES = """\
-deb http://deb.debian.org/debian {0} main
-deb http://deb.debian.org/debian-security {0}-security main
-"""
 _PROCESS = {
     "Entrypoint": ["/usr/bin/l2sync"],
     "Cmd": ["run"],
@@ -40,17 +34,6 @@ _PROCESS = {
     "Volumes": {"/var/lib/l2sync": {}},
 }
 Descriptor = dict[str, Any]
-
-
-@contextmanager
-def step(text: str) -> Iterator[None]:
-    """Show a step of the build, and then its duration, on standard error."""
-    print(f"{text} ...", end=" ", file=sys.stderr, flush=True)
-    start = time.monotonic()
-    try:
-        yield
-    finally:
-        print(f"{time.monotonic() - start:.0f} s", file=sys.stderr)
 
 
 def build_image(package: Path, suite: str, scratch: Path, date: datetime) -> Path:
@@ -92,7 +75,7 @@ def clean(root: Path, suite: str) -> None:
             shutil.rmtree(path)
         else:
             path.unlink()
-    (root / "etc/apt/sources.list").write_text(_SOURCES.format(suite))
+    (root / "etc/apt/sources.list").write_text(default_sources(suite))
 
 
 def archive(root: Path) -> bytes:

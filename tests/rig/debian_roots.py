@@ -20,6 +20,7 @@ from pathlib import Path
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "l2sync"
 _FRUGAL = ('APT::Get::Assume-Yes "true";', 'APT::Keep-Downloaded-Packages "false";', 'Acquire::GzipIndexes "true";')
 _LISTED = "deb $(REPO_URI) $(RELEASE) $(COMPONENT)"
+_KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 _MOUNTS = "/mnt"
 """Below it a root sees this host's directories that pip is set up to look in."""
 
@@ -53,13 +54,22 @@ def bootstrap(suite: str, packages: Sequence[str], root: Path) -> None:
 
 def apt_sources(suite: str) -> str:
     """Debian's archive as this host reaches it, in the lines of a sources.list."""
-    here = platform.freedesktop_os_release().get("VERSION_CODENAME", suite)
+    system = platform.freedesktop_os_release()
+    here = system.get("VERSION_CODENAME", suite)
     command = ["apt-get", "indextargets", "--format", _LISTED, "Created-By: Packages", "Origin: Debian"]
     listed = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     lines = {re.sub(rf"\b{here}\b", suite, line) for line in listed.splitlines()}
-    if not lines:
-        raise BootstrapError("this host knows no source of Debian packages: run apt-get update, on Debian 12 or 13")
-    return "\n".join(sorted(lines)) + "\n"
+    if lines:
+        return "\n".join(sorted(lines)) + "\n"
+    if system["ID"] == "debian":  # it may be meant to use a mirror
+        raise BootstrapError("this host knows no source of Debian packages: run apt-get update")
+    return default_sources(suite)
+
+
+def default_sources(suite: str) -> str:
+    """Debian's own archive. The lines name the keyring, which apt on Ubuntu does not trust by itself."""
+    archive = f"deb [signed-by={_KEYRING}] http://deb.debian.org/debian"
+    return f"{archive} {suite} main\n{archive}-security {suite}-security main\n"
 
 
 def configure_sources(root: Path) -> dict[str, str]:
