@@ -1,4 +1,4 @@
-"""The container image on three routed hosts. runc stands in for the engines, with the settings of docs/containers/."""
+"""Both images on three routed hosts. runc stands in for the engines, with the settings of docs/containers/."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ import yaml
 
 from l2sync.cli.demo.lab import Host, command_output
 from tests.rig.agents import PATIENCE_S, wait
+from tests.rig.debian_roots import cached_root, configure_sources
 from tests.rig.routed_lab import RoutedLab
 
+from .debian import SUITE
 from .name_server import NAME_SERVER, name_server
 from .pages import ROOT, lines
 
@@ -28,12 +30,32 @@ CONFIG_MAP, SERVICE, DAEMON_SET = yaml.safe_load_all((ROOT / "docs/containers/da
 _numbers = itertools.count()
 
 
-@pytest.fixture(scope="module")
-def bundle(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The image as a runtime bundle. umoci verifies its digests."""
-    place = tmp_path_factory.mktemp("image")
+def build_from_package(place: Path) -> None:
     _, image = command_output([f"{ROOT}/tools/package", "--image", str(place)]).splitlines()
     command_output(["tar", "-xf", image, "-C", str(place)])
+
+
+def build_from_dockerfile(place: Path) -> None:
+    """Build with buildah. The base image is bootstrapped, so that no registry is needed."""
+
+    def buildah(*arguments: str) -> str:
+        storage = [f"--root={place}/storage", f"--runroot={place}/run", "--storage-driver=vfs"]
+        return command_output(["buildah", *storage, *arguments]).strip()
+
+    base = buildah("from", "scratch")
+    buildah("add", base, str(cached_root(SUITE, ["apt"])), "/")
+    volumes = [f"--volume={path}:{to}:ro" for path, to in configure_sources(Path(buildah("mount", base))).items()]
+    buildah("commit", "--rm", base, "localhost/base")
+    options = ["--pull-never", "--isolation=chroot", "--build-arg=BASE=localhost/base", *volumes]
+    buildah("build", *options, f"--tag={COMPOSE['image']}", str(ROOT))
+    buildah("push", COMPOSE["image"], f"oci:{place}:{COMPOSE['image']}")
+
+
+@pytest.fixture(scope="module", params=[build_from_package, build_from_dockerfile])
+def bundle(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """The image as a runtime bundle. umoci verifies its digests."""
+    place = tmp_path_factory.mktemp("image")
+    request.param(place)
     command_output(["umoci", "unpack", "--image", f"{place}:{COMPOSE['image']}", f"{place}/bundle"])
     yield place / "bundle"
     shutil.rmtree(place)
@@ -136,6 +158,7 @@ def test_the_settings_of_the_daemon_set(make_engines: Make) -> None:
     start_sync_and_stop(engines)
 
 
+@pytest.mark.parametrize("bundle", [build_from_package], indirect=True, scope="module")
 def test_the_image_has_no_settings_of_the_build_host(bundle: Path) -> None:
     etc = bundle / "rootfs/etc"
     assert not (etc / "machine-id").exists() and not (etc / "hostname").exists()
