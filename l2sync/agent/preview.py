@@ -16,6 +16,7 @@ import msgspec
 from l2sync.client.blocking import Client
 from l2sync.client.errors import NoAgent
 from l2sync.modtree import Entry, name_id
+from l2sync.modtree.exclude_rules import ExcludeRules
 from l2sync.node.queries.merge_preview import Side, What, found_here, meet
 from l2sync.node.queries.survey_client import CannotSurvey
 from l2sync.store import glance, index_place
@@ -80,18 +81,17 @@ class Preview(msgspec.Struct, frozen=True):
     """Whether the tree was in sync before, but its index is lost."""
     set_aside: tuple[bytes, ...] = ()
     """Paths here that were deleted or replaced in the cluster, and would move to `.l2sync/aside`."""
+    partial_source: bool = False
+    """Whether ``compared_with`` has only a part of the tree, so that other hosts may have more."""
 
 
-def preview(config: Config, tree: TreeSection, invited: bool = False) -> Preview:
+def preview(config: Config, tree: TreeSection, invited: bool = False, *, is_added: bool = False) -> Preview:
     """Compare a tree here with the cluster's. ``invited``: whether the tree is about to be marked as joining.
 
+    ``is_added``: whether `l2sync tree add` asks. Then an agent may run, and an earlier index or marker does not count.
     Raises CannotPreview, and ConfigError for a key that can't be used.
     """
-    try:
-        Client(Path(config.node.control_socket)).close()
-    except NoAgent:
-        pass
-    else:
+    if not is_added and _agent_runs(config):
         why = "the agent runs on this host, so its trees are merged already: see l2sync status and l2sync conflicts"
         raise CannotPreview(why)
     if not config.cluster.interfaces and not config.cluster.uses_udp:
@@ -101,7 +101,7 @@ def preview(config: Config, tree: TreeSection, invited: bool = False) -> Preview
         index = index_place(Path(config.node.state_dir), tree.name)
         if not index.exists():
             index = index_place(Path(config.node.state_dir), tree.name, tree.owners == "name")
-        here = glance(Path(tree.path), index, options_on_host(config, tree), config.node.name)
+        here = glance(Path(tree.path), None if is_added else index, options_on_host(config, tree), config.node.name)
         invited = invited or is_joining(Path(config.file), Path(config.node.state_dir), tree.name)
     except CannotSurvey as error:
         raise CannotPreview(str(error)) from None
@@ -110,7 +110,9 @@ def preview(config: Config, tree: TreeSection, invited: bool = False) -> Preview
     # If others already have content, what is here counts as found, not as written. Written files win (decision 72).
     company = tree.direction != "send" and (invited or here.lost or any(host.entries > 1 for host in there.hosts))
     mine = found_here(here.known, here.seen, config.node.name, here.replica, company)
-    found = meet(mine, there.entries, tree.direction, invited or (company and not here.known and not here.lost))
+    exclude = ExcludeRules(tree.exclude)
+    theirs = {path: entry for path, entry in there.entries.items() if not exclude(path)}
+    found = meet(mine, theirs, tree.direction, invited or (company and not here.known and not here.lost))
     if here.lost:  # a user decides on them (decision 18)
         deleted = [path for path in found.aside if path not in there.entries or there.entries[path].deleted]
         found.aside, found.only_here = sorted({*found.aside} - {*deleted}), sorted([*found.only_here, *deleted])
@@ -130,10 +132,19 @@ def preview(config: Config, tree: TreeSection, invited: bool = False) -> Preview
         ),
         {bytes(path): why for path, why in here.passed_over.items()},
         there.untold,
-        there.changed or len({host.digest for host in there.hosts if host.entries}) > 1,
+        there.changed or len({host.digest for host in there.hosts if host.entries and not host.text}) > 1,
         here.lost,
         tuple(found.aside),
+        any(host.text for host in there.hosts if host.name == there.source),
     )
+
+
+def _agent_runs(config: Config) -> bool:
+    try:
+        Client(Path(config.node.control_socket)).close()
+    except NoAgent:
+        return False
+    return True
 
 
 def has_index(config: Config, tree: TreeSection) -> bool:

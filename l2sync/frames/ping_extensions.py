@@ -36,13 +36,17 @@ CLOSED_ANCESTORS = Feature(0x400)
 """A node's batches carry the closed directories above their living entries."""
 CALLS = Feature(0x800)
 """A node reads the ``call`` payload of an updtree."""
+PARTIAL_TREES = Feature(0x1000)
+"""A node compares trees with a peer that excludes paths."""
+BACKLOGS = Feature(0x2000)
+"""A node sends and reads the ``backlog`` and ``tree_size`` payloads of an updtree."""
 
-ALL_FEATURES = Feature(sum(Feature)) | CALLS | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
+ALL_FEATURES = Feature(sum(Feature)) | BACKLOGS | PARTIAL_TREES | CALLS | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
 """The features of this agent."""
 
 
 class TreeOption(IntFlag):
-    """Options of a tree on which nodes must agree to sync it. At most 16 bits; none is ever used again."""
+    """Options of a tree on which nodes must agree to sync it. At most 15 bits; none is ever used again."""
 
     OWNERS_BY_NAME = 0x01
     """``owners = "name"``"""
@@ -51,6 +55,8 @@ class TreeOption(IntFlag):
 
 
 NO_OPTIONS = TreeOption(0)
+PARTIAL = 0x8000
+"""Among a note's options, it keeps agents of 0.2.0 from syncing with a partial host. `note_in` drops it."""
 
 
 class TreeNote(NamedTuple):
@@ -125,7 +131,7 @@ def note_in(states: Iterable[TreeState], tag: int) -> TreeNote:
     """The note that a ping's tree states have under this `note_tag`; the default one if they have none."""
     for state in states:
         if state.tree == tag:
-            return TreeNote(TreeOption(state.entries & 0xFFFF), state.replica if state.state & _PAUSED else None)
+            return TreeNote(TreeOption(state.entries & PARTIAL - 1), state.replica if state.state & _PAUSED else None)
     return NO_NOTE
 
 

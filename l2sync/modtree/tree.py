@@ -85,6 +85,8 @@ class ModTree:
         self.conflicts: set[TreePath] = set()
         """The paths of all conflict copies that are alive."""
         self._copies_by_name = False
+        self._change_sets: list[set[TreePath]] = []
+        """For each `Projection` of this tree: the paths that have changed since it was brought up to date."""
         for entry in entries:
             self.put(entry)
 
@@ -389,6 +391,8 @@ class ModTree:
                 for child, record in zip(names, old, strict=True):
                     self._discount(child_path(place, child), record)
             self.changes += len(names)
+            for changed in self._change_sets:
+                changed.update(child_path(place, child) for child in names)
             if own.changed(names[0]):
                 self._touch(place)
         self._count += len(packed) - len(others)
@@ -412,6 +416,8 @@ class ModTree:
     def _set(self, path: TreePath, record: bytes, digest: bytes) -> None:
         """Replace the record of a path. The old one is taken out of the counts; the caller counts the new one."""
         self.changes += 1
+        for changed in self._change_sets:
+            changed.add(path)
         own = self._directories.get(path)
         if own is not None:
             own.digest = None

@@ -16,9 +16,9 @@ _CAPABILITY = b"security.capability"
 _POWERFUL = (b"security.", b"trusted.")
 _GROUP = (
     "the set-group-id bit of a user's file: the user may be in that group on the other host only; "
-    "taken where privileged = true is configured (see l2sync.toml(5))"
+    "taken where privileged = true is configured"
 )
-_REMEDY = "not taken from other hosts unless privileged = true is configured (see l2sync.toml(5))"
+_REMEDY = "not taken from other hosts unless privileged = true is configured"
 
 
 def refusal(entry: Entry, before: Entry | None, kept: Callable[[bytes], bool] = lambda _: True) -> str | None:

@@ -30,7 +30,7 @@ class VersionInfo(msgspec.Struct, frozen=True):
 
 
 class RemarkInfo(msgspec.Struct, frozen=True):
-    """What happens at the path, or what stops it. ``about``: a lower-case `l2sync.frames.Note`, or "mounted"."""
+    """What happens at the path, or what stops it. ``about``: a lower-case `Note`, "mounted" or "excluded"."""
 
     about: str = ""
     text: str = ""
@@ -50,7 +50,7 @@ class NodeAccount(msgspec.Struct, frozen=True):
 
     ``state``: same (the newest version that any node reported), older, concurrent (neither older nor newer than
     another node's version), none (the node doesn't know the path), no tree, other options (it has the tree with other
-    options), silent (no answer in time), unreachable.
+    options), excluded (by its setting ``exclude``), silent (no answer in time), unreachable.
     """
 
     name: str = ""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 
 from l2sync.base.time_units import MS
 from l2sync.modtree import TreePath
+from l2sync.modtree.patterns import exact_patterns
 
 from .ignore.ignore_file import Obeyed
-from .ignore.patterns import exact_patterns
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,8 +48,10 @@ class TreeOptions:
     """The agent's own files in the tree: they are not scanned, and other hosts' changes of them are refused."""
     warnings: tuple[str, ...] = ()
     """What the status says about these options."""
+    exclude: tuple[str, ...] = ()
+    """Patterns of the paths that this host does without. They are neither scanned nor in the index."""
 
     @property
     def patterns(self) -> tuple[str, ...]:
         """All patterns that no file of the tree can cancel."""
-        return self.ignore + exact_patterns(self.withheld)
+        return self.ignore + tuple(map(os.fsdecode, exact_patterns(self.withheld)))

@@ -51,6 +51,8 @@ class PlacementInput:
     """By tree: who holds which positions. Empty if none was asked for, or this host's agent knows none."""
     agent_since: int = 0
     """When this host's agent started, in seconds since 1970."""
+    partial: frozenset[str] = frozenset()
+    """The online hosts that exclude paths of the workload's tree. Any of those may be its data."""
 
 
 def refusal(inputs: PlacementInput, host: str) -> str:
@@ -58,6 +60,8 @@ def refusal(inputs: PlacementInput, host: str) -> str:
     workload, offer = inputs.declared, inputs.offers.get(host)
     if workload is None:
         return ""
+    if host in inputs.partial:
+        return f"{host} has only a part of the tree {workload.tree}: there, remove the setting exclude"
     if not is_command_unit(workload):
         missing = [one for one in required_engines(workload) if offer is not None and one not in offer.engines]
         remedy = "there, run l2sync service enable workloads --engine"
@@ -83,7 +87,7 @@ def start_blocker(inputs: PlacementInput) -> str:
         if engine not in inputs.engines:
             remedy = f"there, run l2sync service enable workloads --engine {engine}"
             return f"{host} does not run workloads of the engine {engine}; {remedy}"
-    if is_command_unit(workload) and (reason := refusal(inputs, host)):
+    if (is_command_unit(workload) or host in inputs.partial) and (reason := refusal(inputs, host)):
         return reason
     if not workload.tree:
         return ""
@@ -133,6 +137,8 @@ def has_data(inputs: PlacementInput, host: str) -> bool:
     host can't be asked: it is offline, or its agent is of 0.2.0.
     """
     run, positions = inputs.run, inputs.positions.get(inputs.run.tree)
+    if host in inputs.partial:
+        return False
     is_named = host in run.replicas
     if positions is None or host not in positions.held:
         return is_named

@@ -20,7 +20,7 @@ from l2sync.cluster.base.settings import ClusterSettings
 from l2sync.cluster.lock.lock_table import LockTable
 from l2sync.gate.api import endpoint, routes
 from l2sync.gate.http import body_limit, client_stream, connections, failed_attempts
-from l2sync.modtree import bounds, paths
+from l2sync.modtree import bounds, paths, patterns
 from l2sync.node.queries import requests
 from l2sync.overlay.packets import MOST_SEGMENTS
 from l2sync.replicated.lock_queue import LockQueue
@@ -29,7 +29,7 @@ from l2sync.replicated.queue_names import QueueNames
 from l2sync.replicated.state_machine import MAX_SETTINGS, ReplicatedState
 from l2sync.schema import events
 from l2sync.schema.requests import MAX_LINE, MAX_PAUSE_DAYS
-from l2sync.store.ignore import ignore_file, nested_files, patterns
+from l2sync.store.ignore import ignore_file, nested_files
 from l2sync.system import text_file
 
 PAGE = Path(__file__).parents[2] / "docs" / "limits.md"

@@ -448,6 +448,7 @@ class _Reader(TableReader):
             node = msgspec.structs.replace(node, name=node.name or socket.gethostname())
             self.check(node, "node", _node_faults)
         self._check_together(trees, node)
+        self._check_exclude_size([(where, tree) for where, tree in trees if tree.exclude])
         feeds = self._feeds(document.get("queue", {}), [tree.name for _, tree in trees])
         if self.faults or cluster is None or node is None or log is None:
             raise ConfigError(self.faults)
@@ -492,6 +493,15 @@ class _Reader(TableReader):
                 self.check(tree, where, _tree_faults)
                 found.append((where, tree))
         return found
+
+    def _check_exclude_size(self, partial: list[tuple[str, TreeSection]]) -> None:
+        if not partial:
+            return
+        from l2sync.modtree.exclude_rules import MAX_BYTES  # see `pattern_faults`
+
+        if sum(len(one.encode()) + 1 for _, tree in partial for one in tree.exclude) > MAX_BYTES:
+            reason = f"the patterns of all trees have more than {MAX_BYTES:,} bytes"
+            self.fault(f"{partial[-1][0]}.exclude", reason, "exclude whole directories, or use wildcards")
 
     def _check_together(self, trees: list[tuple[str, TreeSection]], node: NodeSection | None) -> None:
         state = os.path.normpath(node.state_dir) if node is not None else ""
@@ -565,8 +575,16 @@ def _tree_faults(tree: TreeSection) -> Iterator[tuple[str, str]]:
     if os.path.normpath(tree.path) == "/":
         yield "path", "the whole file system cannot be a tree"
     yield from (("ignore", reason) for reason in pattern_faults(tree.ignore))
-    yield from (("exclude", reason) for reason in pattern_faults(tree.exclude))
+    yield from (("exclude", reason) for reason in _exclude_faults(tree))
     yield from (("brake_ignore", reason) for reason in pattern_faults(tree.brake_ignore))
+
+
+def _exclude_faults(tree: TreeSection) -> Iterator[str]:
+    if not tree.exclude:
+        return
+    from l2sync.modtree.exclude_rules import exclude_faults  # see `pattern_faults`
+
+    yield from list(pattern_faults(tree.exclude)) or exclude_faults(tree.exclude)
 
 
 def _feed_faults(feed: FeedSection, trees: list[str]) -> Iterator[tuple[str, str]]:
@@ -587,7 +605,7 @@ def pattern_faults(patterns: tuple[str, ...]) -> Iterator[str]:
     if not patterns:
         return
     # Imported only here, so that commands that only ask the agent start faster.
-    from l2sync.store.ignore.patterns import MOST_LINES, read_patterns
+    from l2sync.modtree.patterns import MOST_LINES, read_patterns
 
     for pattern in patterns:
         if "\n" in pattern:

@@ -46,6 +46,7 @@ def tree_options(tree: TreeSection) -> TreeOptions:
     """The settings for the store."""
     return TreeOptions(
         ignore=tuple(tree.ignore),
+        exclude=tuple(tree.exclude),
         ignore_file=tree.ignore_file,
         devices=tree.devices,
         privileged=tree.privileged,

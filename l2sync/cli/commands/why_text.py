@@ -17,6 +17,7 @@ _REMARKS = {
     "failing": "The newest version cannot be put in place: {text}{again}.",
     "unreadable": "It cannot be read: {text}{again}.",
     "ignored": "It is ignored by {text}. Changes made there are not sent to other nodes.",
+    "excluded": "It matches {text} in the setting exclude, so it is neither fetched nor sent.",
     "paused": "The tree is paused: {text}.",
     "options": "The tree is {text}.",
     "scanning": "The tree is being scanned.",
@@ -72,6 +73,8 @@ def _state(node: NodeAccount, newest: VersionInfo | None) -> str:
             return f"has a concurrent version, {_written(node.version)}."
         case "none":
             return "does not know this path."
+        case "excluded":
+            return "excludes this path."
         case "no tree":
             return "does not have this tree."
         case "other options":

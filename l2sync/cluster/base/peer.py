@@ -102,6 +102,8 @@ class Peer:
     told: int = 0
     """The next sequence number of its broadcast stream, as its acks state it."""
     mtu: int = 0
+    excludes: dict[int, bytes] = field(default_factory=dict)
+    """By tag: the patterns of the trees of which it has only a part. They don't change within a session."""
     trees: tuple[TreeState, ...] = ()
     keys: tuple[KnownKey, ...] = ()
     """The keys that it knows. It encrypts with the first one."""

@@ -12,6 +12,7 @@ from l2sync.cluster.base.state import ClusterState
 from l2sync.cluster.base.streams import InStream
 from l2sync.cluster.delivery.messenger import Messenger
 from l2sync.frames import NOID, Bye, Kind, KnownKey, Ping, TreeState
+from l2sync.frames.partial_trees import split_patterns
 
 from .pending_peers import PendingPeers
 
@@ -109,7 +110,8 @@ class Liveness:
         """Handle a ping: it has the peer's MTU, keys and version, and the digests of its trees."""
         self.cluster_state.hear_time(peer, message.lamport, now)
         peer.keys, peer.version = message.keys[:_MOST_KEYS], message.version[:_MOST_VERSION]
-        peer.pinged, peer.trees, peer.mtu = True, message.trees, message.mtu
+        peer.trees, excludes = split_patterns(message.trees)
+        peer.pinged, peer.excludes, peer.mtu = True, peer.excludes or excludes, message.mtu
         if peer.broadcast_in is not None and message.stream > peer.broadcast_in.expected:
             self.messenger.reporter.add(peer, unicast=False)
         self.cluster_state.report(PeerPinged(peer.id))

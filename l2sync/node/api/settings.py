@@ -10,6 +10,7 @@ from typing import Literal, NamedTuple, TypeAlias
 from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import NO_OPTIONS, TreeOption
 from l2sync.modtree import ModTree, TreePath
+from l2sync.modtree.exclude_rules import NOTHING, ExcludeRules
 
 BatchKey: TypeAlias = tuple[int, int]
 """The name of a batch in the whole cluster: the origin's session, and the batch's number in that session."""
@@ -102,6 +103,8 @@ class TreeSetup:
     """How many conflict copies of one owner a path keeps; None: all."""
     suspect: frozenset[TreePath] = frozenset()
     """Paths that were unread when the rejoin after a loss of state ended. It resumes for what is found there."""
+    exclude: ExcludeRules = NOTHING
+    """The paths that this host does without. ``known`` has none of them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,6 +24,7 @@ from l2sync.frames import (
     note_in,
     pack_updtree,
 )
+from l2sync.frames.ping_extensions import PARTIAL_TREES
 from l2sync.modtree import TreePath
 from l2sync.node.api import Effect, NodeSettings, Notify
 from l2sync.node.tree.shared_tree import SharedTree
@@ -68,11 +69,16 @@ def readiness(state: TreeState) -> int:
 
 
 def exclusion(peer: Peer, shared: SharedTree) -> TreeNote | None:
-    """A peer's note on a tree if it has other options, or a user has paused it there; None if nothing excludes it."""
+    """A peer's note on a tree if it has other options or an unusable part, or is paused by a user; else None."""
     note = note_in(peer.trees, shared.note_tag)
-    if note.options == shared.setup.options:
+    if note.options == shared.setup.options and can_compare_parts(peer, shared):
         return None if note.paused_until is None else note
     return note if any(state.tree == shared.name_tag for state in peer.trees) else None
+
+
+def can_compare_parts(peer: Peer, shared: SharedTree) -> bool:
+    """False if this node is partial and the peer too old for that, or if the peer's part is one too many."""
+    return shared.parts.has_room_for(peer) and (not shared.setup.exclude or PARTIAL_TREES in features_in(peer.trees))
 
 
 @dataclass(slots=True)
@@ -173,12 +179,20 @@ class Context:
 
     def sharing(self, shared: SharedTree) -> Iterator[tuple[Peer, TreeState]]:
         """The online peers that have this tree, each with the state that it last announced. See `exclusion`."""
-        tag, online = shared.tag, PeerState.ONLINE
+        tag, online, is_partial = shared.tag, PeerState.ONLINE, bool(shared.setup.exclude.text)
         for peer in self.cluster.peers.values():
-            if peer.state is online:
+            if peer.state is online and (not (is_partial or peer.excludes) or can_compare_parts(peer, shared)):
                 for state in peer.trees:
                     if state.tree == tag and (not readiness(state) or exclusion(peer, shared) is None):
                         yield peer, state
+
+    def comparable(self, shared: SharedTree) -> Iterator[tuple[Peer, TreeState]]:
+        """As `sharing`, for those who compare digests or counts: see `PeerParts.comparable`."""
+        return ((peer, shared.parts.comparable(peer, state)) for peer, state in self.sharing(shared))
+
+    def absent(self) -> set[str]:
+        """The nodes that this one has met, and that are not online."""
+        return self.cluster.cluster_state.registry.keys() - {self.name, *(peer.name for peer in self.online())}
 
     def trees_of(self, peer: Peer) -> Iterator[tuple[SharedTree, TreeState]]:
         """The trees of this node that a peer has announced, each with its state there."""
@@ -191,4 +205,4 @@ class Context:
 
     def in_step(self, shared: SharedTree) -> bool:
         """Whether every online node that has this tree announces the digest that this node has."""
-        return all(state.digest == shared.digest for _, state in self.sharing(shared))
+        return all(state.digest == shared.digest for _, state in self.comparable(shared))

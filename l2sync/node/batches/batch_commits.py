@@ -29,6 +29,7 @@ from .merge_plan import is_news, make_plan
 from .obsolete_entries import merge_rule, set_obsolete_aside, without_early_old_names
 from .opening_gate import OpeningGate
 from .orphans import release_orphans, without_orphans
+from .partial_peers import is_blind_replacement, without_unverifiable_openings
 from .pointer_filter import CATCHING_UP, without_dangling_links, without_early_pointers
 from .probe import digest_in_pieces
 from .receive_budget import ReceiveBudget
@@ -111,6 +112,7 @@ class BatchCommits:
             compared = compare_with(shared.tree, batch.relevant.without(batch.failed)).without_stale()
             changes = shared.tree.changes
             news = compared.entries.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
+            news = without_unverifiable_openings(self.ctx, batch, news, now)  # the tree may have changed since
             entries, unconfirmed = inquiries.admit(batch, news, now)
             release_orphans(shared, entries, withheld := self.opening_gate.withheld(shared), now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
@@ -121,6 +123,7 @@ class BatchCommits:
             entries = PackedEntries.of(entries) + make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
             rule, is_current = merge_rule(shared, self.ctx.day(now)), shared.tree.changes == changes
+            rule = rule._replace(is_blind=partial(is_blind_replacement, self.ctx, shared))
             plan = make_plan(shared.tree, entries, shared.receives_only, rule, compared if is_current else None)
             keep_closed(plan, batch.closed)
             protect_survivors(plan, entries, batch.closed, unconfirmed)

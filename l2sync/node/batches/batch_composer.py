@@ -31,6 +31,7 @@ from .batch_packing import tellable
 from .closed_ancestors import closed_ancestors
 from .ordinary_order import choose
 from .outgoing_batch import Lane, OutgoingBatch
+from .partial_peers import without_unwanted
 from .pointer_batches import choose_pointers
 from .refused_paths import RefusedPaths
 
@@ -94,7 +95,7 @@ class BatchComposer:
                 if over is not None and over.key in self._awaited_locks(shared):
                     self._put_behind(shared, over, chosen, fresh)
                     continue
-            entries = PackedEntries.of(chosen)
+            entries = without_unwanted(self.ctx, shared, PackedEntries.of(chosen))
             if shared.first_merge is not None:
                 entries = entries.select([not shared.withholds(path) for path in entries.paths])
             # Patches go out for new changes only: a peer that lacks an entry may lack its earlier version too.
@@ -382,6 +383,8 @@ class BatchComposer:
         """Whether a receiver may lack the last version of a path: it is on its way, or could not be put in place."""
         if self._refused_paths.has(shared, path):
             return True
+        if any(shared.parts.excluded_by(peer)(path) for peer, _ in self.ctx.sharing(shared)):
+            return True  # without the whole entry, that peer could not number the chunks of the batch's other files
         flying = (batch for batch in self._batches.values() if batch.shared is shared and batch.lacking())
         return any(path in batch.entries.paths for batch in flying)
 

@@ -19,6 +19,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
 from .orphans import release_orphans
+from .partial_peers import without_unverifiable_openings
 from .pointer_filter import CATCHING_UP, without_early_pointers
 from .probe import digest_in_pieces
 
@@ -38,6 +39,8 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[Tree
         shared.caught_up.missed(now)
         return
     entries = batch.entries.unpacking_at(shared.path_failures.failing)
+    if exclude := shared.setup.exclude:
+        entries = entries.select([not exclude(path) for path in entries.paths])
     if shared.stale_rejoin is not None or shared.receives_only:
         entries = entries.unpacking()
     entries = compare_with(shared.tree, entries).without_stale().entries
@@ -50,9 +53,10 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[Tree
         news = news.without({entry.path for entry in batch.standing})
     if shared.sends_only:
         _decline(shared, news := news.unpacking(), now)
+    news = without_unverifiable_openings(ctx, batch, news, now)
     release_orphans(shared, news, withheld, now)
     held = [entry.path for entry in news.exceptions if _held_back(shared, entry, now)]
-    batch.put_off = {path: shared.path_failures.failing[path].reason for path in held}
+    batch.put_off |= {path: shared.path_failures.failing[path].reason for path in held}
     news = news.without(batch.put_off)
     batch.has_pointers = any(entry.is_pointer for entry in news.exceptions)
     batch.relevant = PackedEntries.of(without_early_pointers(ctx, batch, news))

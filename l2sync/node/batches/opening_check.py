@@ -6,6 +6,7 @@ from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
+from l2sync.cluster import Peer
 from l2sync.frames import Piece
 from l2sync.modtree import (
     ROOT,
@@ -97,6 +98,8 @@ class OpeningCheck:
     """The openings that their sender has committed, and this node has not."""
     withheld: dict[TreePath, Entry] = field(default_factory=dict)
     """New content and wider rights below those of them that also keep somebody out."""
+    peer: Peer | None = None
+    """The paths that it excludes are not compared: see `without_unverifiable_openings`."""
     _differences: dict[TreePath, _Difference] = field(default_factory=dict)
     _added: set[TreePath] = field(default_factory=set)
 
@@ -121,7 +124,7 @@ class OpeningCheck:
         """Take a piece from the peer. Returns whether it replies to the probe. Raises InvalidPath."""
         if not self.probe.take(piece):
             return False
-        tree, place = self.shared.tree, (tree_path(piece.path), piece.prefix)
+        tree, place = self.shared.parts.view(self.peer), (tree_path(piece.path), piece.prefix)
         digests = {tree_path(child_path(place[0], child)): digest for child, digest, _ in piece.names}
         found = tree.differences(TreePiece(*place, piece.total, piece.buckets, piece.names), listed=False)
         self.probe.places += (one for one in found.deeper if len(one[1]) < MAX_PREFIX and tree.has_children(one[0]))
@@ -141,7 +144,11 @@ class OpeningCheck:
         return entry is not None and entry.kind in FILES and not self.lost.isdisjoint(ancestors(entry.path))
 
     def _add(self, mine: Entry | None, digest: bytes = b"") -> None:
-        if mine is not None and not mine.deleted:
+        if (
+            mine is not None
+            and not mine.deleted
+            and not (self.peer and self.shared.parts.excluded_by(self.peer)(mine.path))
+        ):
             self._differences.setdefault(mine.path, _Difference(mine.dot, digest))
 
     def note_listed(self, entries: Iterable[Entry]) -> None:

@@ -97,7 +97,8 @@ class OpeningGate(Component):
         is_relayed = not sends_only and bool(openers.difference(lineage(state.replica) for state in states))
         lost = {mine.path for mine, one in pairs if shared.withholds(mine.path) or not is_deliberate(mine, one)}
         probe = Probe(batch.key[0], next(self._numbers), [])
-        return OpeningCheck(shared, probe, openings, now, sends_only, is_relayed, lost)
+        origin = self.ctx.cluster.cluster_state.sessions.get(batch.key[0])
+        return OpeningCheck(shared, probe, openings, now, sends_only, is_relayed, lost, peer=origin)
 
     def admit(self, batch: IncomingBatch, entries: Sequence[Entry], now: int) -> Sequence[Entry]:
         """The entries to commit: without the openings that must wait, and with the deferred ones that need no longer.

@@ -3,6 +3,8 @@
 The node with the lowest id begins and sends its digests to all. While members differ, a joining node doesn't count for
 that. Of each group of nodes with equal trees, the one with the lowest id answers. The others keep silent, since their
 answer would be the same.
+
+A partial node begins its own comparisons, with one peer of each group, since each pair shares other paths.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerPinged
 from l2sync.frames import Ask, Digests, Piece, TreeState
 from l2sync.frames.ping_extensions import is_joining
-from l2sync.modtree import ROOT, InvalidPath, TreePath, tree_path
+from l2sync.modtree import ROOT, InvalidPath, ModTree, TreePath, tree_path
 from l2sync.modtree import Piece as TreePiece
 from l2sync.node.api import BatchKey, ScanParts
 from l2sync.node.base.component import Component
@@ -106,7 +108,7 @@ class AntiEntropy(Component):
         self._waiting: dict[str, deque[_Waiting]] = {name: deque() for name in context.trees}
 
     def _ready(self, shared: SharedTree) -> list[tuple[int, TreeState]]:
-        return [(p.id, s) for p, s in self.ctx.sharing(shared) if readiness(s) == TreeReadiness.READY]
+        return [(p.id, s) for p, s in self.ctx.comparable(shared) if readiness(s) == TreeReadiness.READY]
 
     def cluster_reported(self, event: Event, now: int) -> None:
         """A peer has announced its trees: those that differed may be the same now."""
@@ -121,7 +123,9 @@ class AntiEntropy(Component):
         peer = self.ctx.cluster.peers.get(number)
         if not busy and peer is not None and current.looked is not None and current.looked[0] == now:
             told = [
-                one.digest for one in peer.trees if one.tree == shared.tag and readiness(one) == TreeReadiness.READY
+                shared.parts.comparable(peer, one).digest
+                for one in peer.trees
+                if one.tree == shared.tag and readiness(one) == TreeReadiness.READY
             ]
             if told == [shared.digest] == [current.looked[1]]:
                 shared.peers_in_sync.add(number)
@@ -167,10 +171,8 @@ class AntiEntropy(Component):
         settings = self.ctx.settings
         if now < self._settled_at(shared, current, current.differ_since):
             return
-        # A joining tree needs an answer from each group, not only from the node that would begin.
-        leads = shared.joining and not shared.awaits_members
-        ranks = (_rank(peer, state) for peer, state in self._initiators(shared, ready))
-        current.is_theirs = not leads and min(ranks) < self._own_rank(shared)
+        partners = self._partners(shared, ready)
+        current.is_theirs = not partners
         if digests != current.fingerprint:  # a path that has waited for long must not delay a new difference
             current.wait = min(current.wait, settings.reconcile_every)
         if current.is_theirs or now < current.last + current.wait:
@@ -180,7 +182,26 @@ class AntiEntropy(Component):
         current.wait = min(current.wait * 2, 30 * settings.reconcile_every) if same else settings.reconcile_every
         current.fingerprint, current.last = digests, now
         self.ctx.counters["comparisons"] += 1
-        self._send_pieces(shared, [(ROOT, b"")], None, now)
+        for partner in partners:
+            self._send_pieces(shared, [(ROOT, b"")], partner, now)
+
+    def _partners(self, shared: SharedTree, ready: list[tuple[int, TreeState]]) -> Sequence[int | None]:
+        """The peers with which this node has to begin a comparison. None stands for all."""
+        # A joining tree needs an answer from each group, not only from the node that would begin.
+        leads = shared.joining and not shared.awaits_members
+        peers, own = self.ctx.cluster.peers, self._own_rank(shared)
+        if not shared.setup.exclude:
+            whole = [(peer, state) for peer, state in ready if shared.parts.is_alike(peers[peer])]
+            differs = any(state.digest != shared.digest for _, state in whole)
+            ranks = (_rank(peer, state) for peer, state in self._initiators(shared, whole))
+            return [None] if leads or (differs and own <= min(ranks)) else []
+        if not leads and not self._speaks_for_group(None, shared):
+            return []
+        groups = dict[tuple[bytes, bytes], tuple[bool, int]]()
+        for peer, state in sorted(ready, key=lambda one: _rank(*one)):
+            if state.digest != shared.digest and shared.parts.is_known_to(peers[peer]):
+                groups.setdefault((shared.parts.excluded_by(peers[peer]).text, state.digest), _rank(peer, state))
+        return [rank[1] for (patterns, _), rank in groups.items() if leads or not patterns or own < rank]
 
     def _initiators(self, shared: SharedTree, ready: list[tuple[int, TreeState]]) -> list[tuple[int, TreeState]]:
         """The peers that may begin a comparison in this node's place.
@@ -229,7 +250,7 @@ class AntiEntropy(Component):
 
         Raises InvalidPath.
         """
-        if not message.pieces:
+        if not message.pieces or not self._can_compare(peer, shared):
             return
         if is_probe(message):
             self._reply_to_probe(peer, shared, message, now)
@@ -241,10 +262,18 @@ class AntiEntropy(Component):
         else:
             self.digests(peer, shared, message, now)
 
+    def _can_compare(self, number: int, shared: SharedTree) -> bool:
+        peer = self.ctx.cluster.peers.get(number)
+        return peer is None or (shared.parts.has_room_for(peer) and shared.parts.is_known_to(peer))
+
+    def _view(self, peer: int | None, shared: SharedTree) -> ModTree:
+        return shared.parts.view(None if peer is None else self.ctx.cluster.peers.get(peer))
+
     def _reply_to_probe(self, peer: int, shared: SharedTree, message: Digests, now: int) -> None:
         """Send the pieces that a peer needs to open a directory, unless a scan may have more changes in it."""
         if shared.scanned and not shared.found and shared.scan_parts is ScanParts.NONE:
-            found = (shared.tree.differences(to_tree_piece(piece), listed=False) for piece in message.pieces)
+            view = self._view(peer, shared)
+            found = (view.differences(to_tree_piece(piece), listed=False) for piece in message.pieces)
             self._send_pieces(shared, [place for one in found for place in one.deeper], peer, now)
 
     def go_on(self, shared: SharedTree, now: int) -> None:
@@ -268,20 +297,22 @@ class AntiEntropy(Component):
         if shared.paused is not None or not shared.scanned or _many(shared):
             return
         opening = any(not piece.path and not piece.prefix for piece in message.pieces)
-        if opening and not self._speaks_for_group(peer, shared):
+        if opening and not self._answers(peer, shared):
             return
         deeper: list[tuple[TreePath, bytes]] = []
         asks: list[tuple[TreePath, bool]] = []
         for piece in message.pieces:
             if _many(shared):
                 break
-            found = shared.tree.differences(to_tree_piece(piece))
+            found = self._view(peer, shared).differences(to_tree_piece(piece))
             deeper += found.deeper
             asks += found.ask if not shared.sends_only else [one for one in found.ask if _due(shared, one[0], now)]
             lacking = set(found.offer).difference(path for path, _ in found.ask)
             self._tree_join.lacked(peer, shared, lacking)
             offer = self._takes(shared, peer, found.offer)
             shared.offer(self.tombstone_gc.offerable(shared, offer, lacking), now)
+        if exclude := shared.setup.exclude:  # pieces that are sent to all have the whole tree
+            asks = [one for one in asks if not exclude(one[0])]
         if deeper:
             # A random choice, so that parts which lead to nothing can't be in the way of others each time.
             some = deeper if len(deeper) <= DEEPER_AT_ONCE else self.ctx.rng.sample(deeper, DEEPER_AT_ONCE)
@@ -293,7 +324,7 @@ class AntiEntropy(Component):
         for raw, whole in message.items:
             path = tree_path(raw)
             if whole and not _many(shared):
-                paths = shared.tree.paths(path, MOST_ASKED)
+                paths = self._view(peer, shared).paths(path, MOST_ASKED)
                 self._tree_join.lacked(peer, shared, paths)
                 shared.offer(self.tombstone_gc.offerable(shared, paths, set(paths)), now)
             elif not whole and path in shared.tree:
@@ -307,11 +338,20 @@ class AntiEntropy(Component):
         refused = self._outgoing_batches.refused_paths
         return [path for path in paths if not refused.is_current(shared, peer, path)]
 
-    def _speaks_for_group(self, peer: int, shared: SharedTree) -> bool:
+    def _answers(self, number: int, shared: SharedTree) -> bool:
+        """Whether this node answers a peer that begins a comparison. A partial peer has asked it alone."""
+        if (peer := self.ctx.cluster.peers.get(number)) is not None and shared.parts.is_partial(peer):
+            return True
+        if shared.setup.exclude and (number, shared.digest) in ((one, s.digest) for one, s in self._ready(shared)):
+            return False
+        return self._speaks_for_group(number, shared)
+
+    def _speaks_for_group(self, peer: int | None, shared: SharedTree) -> bool:
         mine, own = shared.digest, self._own_rank(shared)
         for other, state in self._ready(shared):
             rank = _rank(other, state)
-            if state.digest == mine and (rank < own or (other == peer and rank[0] <= own[0])):
+            is_equal = state.digest == mine and shared.parts.is_alike(self.ctx.cluster.peers[other])
+            if is_equal and (rank < own or (other == peer and rank[0] <= own[0])):
                 return False
         return True
 
@@ -321,8 +361,9 @@ class AntiEntropy(Component):
     def _send_pieces(
         self, shared: SharedTree, places: Sequence[tuple[TreePath, bytes]], peer: int | None, now: int
     ) -> None:
+        view = self._view(peer, shared)
         for at in range(0, len(places), _PIECES_PER_MESSAGE):
-            pieces = tuple(Piece(*shared.tree.piece(*place)) for place in places[at : at + _PIECES_PER_MESSAGE])
+            pieces = tuple(Piece(*view.piece(*place)) for place in places[at : at + _PIECES_PER_MESSAGE])
             self.ctx.send_about(shared, Digests(pieces), now, peer)
 
 

@@ -87,7 +87,7 @@ class CatchUp(Component):
                     continue
                 if self._has_batch_lock(known):  # a batch that this node lacks, and the peer has yet to commit
                     known.caught_up.missed_at = now
-                elif state.digest == known.digest:
+                elif known.parts.comparable(peer, state).digest == known.digest:
                     known.caught_up.reached(peer)
 
     def _has_batch_lock(self, shared: SharedTree) -> bool:
@@ -124,6 +124,8 @@ class CatchUp(Component):
         return bool(left)
 
     def _ask(self, shared: SharedTree, peer: Peer, now: int) -> None:
+        if not shared.parts.is_known_to(peer):
+            return
         comparisons = self._comparisons[shared]
         comparison = comparisons.get(peer.session)
         if (comparison is not None and now < comparison.not_before) or self._receiving(shared, peer):
@@ -135,7 +137,7 @@ class CatchUp(Component):
         places = comparison.asked = comparison.places[-PIECES_PER_REQUEST:]
         del comparison.places[-PIECES_PER_REQUEST:]
         self._requests = (self._requests + 1) & 0xFFFFFFFF
-        pieces = tuple(Piece(*shared.tree.piece(*place)) for place in places)
+        pieces = tuple(Piece(*shared.parts.view(peer).piece(*place)) for place in places)
         request = Compare(self._requests, not comparison.begun, not comparison.places, pieces)
         comparison.begun, comparison.awaited, comparison.not_before = True, self._requests, now + _TIMEOUT
         self.ctx.send_about(shared, request, now, peer.id)

@@ -69,10 +69,11 @@ class CatchUpResponder(Component):
             return
         self._mark_batches(shared)
         pieces = [to_tree_piece(piece) for piece in request.pieces]
-        found = [shared.tree.differences(piece, listed=False) for piece in pieces]
+        view = shared.parts.view(self.ctx.cluster.peers[peer])
+        found = [view.differences(piece, listed=False) for piece in pieces]
         # Not left to the peer: one of 0.2.0 would ask for the same place again.
         deeper = narrowed((place for one in found for place in one.deeper), {(one.path, one.prefix) for one in pieces})
-        comparison = comparisons[peer] = _Comparison(now, request, deeper, _below(shared.tree, found))
+        comparison = comparisons[peer] = _Comparison(now, request, deeper, _below(view, found))
         if shared.unsent.pointers.replay is None:
             shared.unsent.pointers.replay = set()
         for one in found:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
 from l2sync.base.wakeups import Wake
-from l2sync.cluster import Event, Joined, PeerOnline
+from l2sync.cluster import Event, Joined, PeerOffline, PeerOnline, PeerPinged
 from l2sync.frames import NO_NOTE, TreeNote, TreeState, features_state, note_state
-from l2sync.frames.ping_extensions import epoch_state, joining_state
+from l2sync.frames.partial_trees import pattern_states
+from l2sync.frames.ping_extensions import PARTIAL, epoch_state, joining_state
 from l2sync.node.api import DiskEvent
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness
@@ -24,6 +26,8 @@ class DigestAnnouncer(Component):
         self._at: int | None = None
         self._stands: list[tuple[str, int]] = []
         """By tree: name and state as they were last announced."""
+        self._partial: set[int] = set()
+        """The sessions of the partial peers for which projections were last announced."""
         self._changes = 0
         """Of all trees together, what had changed when it was last checked."""
 
@@ -37,6 +41,10 @@ class DigestAnnouncer(Component):
             self.changed()
         elif isinstance(event, PeerOnline) and self._at is not None:
             self._announce(now)
+        elif isinstance(event, PeerOffline) and event.session in self._partial:
+            self.changed()
+        elif isinstance(event, PeerPinged) and (peer := self.ctx.cluster.peers.get(event.id)) is not None:
+            self._changed |= bool(peer.excludes) and peer.session not in self._partial
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """Each event of a disk may change its tree."""
@@ -77,8 +85,14 @@ class DigestAnnouncer(Component):
             TreeState(shared.tag, shared.digest, shared.tree.alive, _readiness(shared), shared.replica)
             for shared in self.ctx.trees.values()
         ]
-        for shared in self.ctx.trees.values():
+        partial = [peer for peer in self.ctx.online() if peer.excludes]
+        self._partial = {peer.session for peer in partial}
+        for at, shared in enumerate(self.ctx.trees.values()):
             states += _extensions(shared)
+            states += shared.parts.announcements(partial)
+            if shared.setup.exclude:
+                states += pattern_states(states[at], shared.setup.exclude.text)
+                states[at] = replace(states[at], state=TreeReadiness.PAUSED)
         if self.ctx.features:
             states.append(features_state(self.ctx.features))
         self.ctx.cluster.announce(states, now)
@@ -90,9 +104,10 @@ def _extensions(shared: SharedTree) -> Iterator[TreeState]:
         yield epoch_state(shared.tag, shared.epoch)
     if shared.joining or (shared.first and shared.outage is None):
         yield joining_state(shared.name)
-    if (note := TreeNote(shared.setup.options, shared.holds.paused_until)) != NO_NOTE:
+    options = shared.setup.options | PARTIAL if shared.setup.exclude else shared.setup.options
+    if (note := TreeNote(options, shared.holds.paused_until)) != NO_NOTE:
         yield note_state(shared.note_tag, note)
-    if note.options:
+    if shared.setup.options:
         # To an older agent the tree looks paused here. If it looked absent, that agent would claim to be in sync.
         yield TreeState(shared.name_tag, shared.digest, shared.tree.alive, TreeReadiness.PAUSED, shared.replica)
 

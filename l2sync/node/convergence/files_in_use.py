@@ -68,14 +68,14 @@ class FilesInUse(Component):
         if not paths:
             return
         sources = [
-            (bool(state.state & TreeFlag.APART), peer.id)
-            for peer, state in self.ctx.sharing(shared)
+            (not shared.parts.is_covered_by(peer), bool(state.state & TreeFlag.APART), peer.id)
+            for peer, state in self.ctx.comparable(shared)
             if readiness(state) == TreeReadiness.READY and state.digest != shared.digest
         ]
         if not sources:
             return  # a comparison of trees brings them when a peer has them
         wanted = sorted(set(paths).union(*map(ancestors, paths)))
-        self.ctx.ask_for(shared, ((path, False) for path in wanted), now, min(sources)[1])
+        self.ctx.ask_for(shared, ((path, False) for path in wanted), now, min(sources)[-1])
 
     def _announce(self, shared: SharedTree, now: int) -> None:
         waiting = shared.path_failures.waiting_here()

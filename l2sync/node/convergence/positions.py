@@ -97,6 +97,7 @@ class PositionTracker(Component):
 
     Invariants: a position is announced and reported only once it is durable. A tree that loses anything drops all
     positions and begins a new epoch. A grant names the epoch of its proof, and is void in any other.
+    A partial tree holds none.
     """
 
     def __init__(self, context: Context, digest_announcer: DigestAnnouncer) -> None:
@@ -113,7 +114,7 @@ class PositionTracker(Component):
 
     def issue(self, shared: SharedTree, log: ReplicationLog, now: int) -> None:
         """Issue a position for all that was written here, unless the last one still covers that."""
-        if not shared.scanned:
+        if not shared.scanned or shared.setup.exclude:
             return
         own = self._own[shared.name]
         if own.history is None:
@@ -161,7 +162,7 @@ class PositionTracker(Component):
                 self._peers[name] = {key: peers[key] for key in peers if key in self.ctx.cluster.cluster_state.sessions}
         elif isinstance(event, PeerPinged) and (peer := self.ctx.cluster.peers.get(event.id)) is not None:
             for shared, state in self.ctx.trees_of(peer):
-                if shared.name in self._met:
+                if shared.name in self._met and not shared.parts.is_partial(peer):
                     self._met[shared.name].add(peer.name)
                 in_use = self._own[shared.name].held or peer.session in self._peers[shared.name]
                 if in_use and self.ctx.supports(peer, POSITIONS):
@@ -172,7 +173,7 @@ class PositionTracker(Component):
         """A peer announces its positions, or grants some."""
         positions = {history: min(sequence, _MAX_SEQUENCE) for history, sequence in message.positions[:MAX_HISTORIES]}
         if message.claim is Claim.GRANT:
-            if message.epoch == shared.epoch:
+            if message.epoch == shared.epoch and not shared.setup.exclude:
                 self._own[shared.name].reach(positions)
         elif (peer := self.ctx.cluster.cluster_state.sessions.get(session)) is not None:
             known = self._peers[shared.name].setdefault(session, _PeerPositions())
@@ -199,7 +200,7 @@ class PositionTracker(Component):
         known.announced = dict(held)
 
     def _grant(self, shared: SharedTree, peer: Peer, state: TreeState, now: int) -> None:
-        if not shared.scanned or readiness(state) != TreeReadiness.READY:
+        if not shared.scanned or readiness(state) != TreeReadiness.READY or shared.parts.is_partial(peer):
             return
         own, known = self._own[shared.name], self._peers[shared.name].setdefault(peer.session, _PeerPositions())
         epoch = epoch_in(peer.trees, shared.tag)

@@ -64,14 +64,16 @@ class TreeJoin(Component):
             self._end(shared)  # a user decides on what only this node has (decision 18)
             return True
         states = [state for _, state in self._members(shared)] + self._excluded(shared)
-        if any(state.entries > 1 for state in states):
+        # The counts of partial trees say nothing of the paths that they exclude.
+        is_partial = any(not shared.parts.is_alike(peer) for peer, _ in self._members(shared))
+        if is_partial or any(state.entries > 1 for state in states):
             self._mark(shared, JoinMark.EXPECTED)
             return True
         if self._is_cut_off():
             self._mark(shared, JoinMark.POSSIBLE)
             return True
         self._end(shared)
-        return bool(self._absent())
+        return bool(self.ctx.absent())
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """A commit has merged paths. Before the first scan's results are used, the mark is saved."""
@@ -94,13 +96,38 @@ class TreeJoin(Component):
         if shared.first_merge is None or self.ctx.awaits_trees():
             return
         members = self._members(shared)
-        digest = next((state.digest for one, state in members if one.id == peer and _is_ready(state)), None)
-        if digest is not None:
-            alike = frozenset(one.session for one, state in members if state.digest == digest)
-            # A paused member may stay so for days. One that scans will answer soon.
-            awaited = (TreeReadiness.READY, TreeReadiness.SCANNING)
-            sessions = {one.session for one, state in members if readiness(state) in awaited}
-            self._stamp(shared, shared.first_merge.lacked(paths, alike, sessions))
+        groups = {one.session: (state.digest, shared.parts.excluded_by(one).text) for one, state in members}
+        group = next((groups[one.session] for one, state in members if one.id == peer and _is_ready(state)), None)
+        if group is not None:
+            alike = frozenset(session for session in groups if groups[session] == group)
+            for holders, some in self._by_holders(shared, paths).items():
+                self._stamp(shared, shared.first_merge.lacked(some, alike, holders))
+
+    def _by_holders(self, shared: SharedTree, paths: Iterable[TreePath]) -> dict[frozenset[int], list[TreePath]]:
+        """The paths, by the sessions of the members that have to answer for them."""
+        # A paused member may stay so for days. One that scans will answer soon.
+        awaited = (TreeReadiness.READY, TreeReadiness.SCANNING)
+        members = (one for one, state in self._members(shared) if readiness(state) in awaited)
+        return shared.parts.by_holders(members, paths)
+
+    def _equals_a_member(self, shared: SharedTree) -> bool:
+        """Whether a member has the same entries at all paths that this node has."""
+        ready = (
+            state for peer, state in self._members(shared) if _is_ready(state) and shared.parts.is_covered_by(peer)
+        )
+        return any(state.digest == shared.digest for state in ready)
+
+    def _compare_with_parts(self, shared: SharedTree, first_merge: FirstMerge) -> None:
+        """Settle the paths that a partial member has just as they are here, and those that all members exclude."""
+        partial = [(peer, state) for peer, state in self._members(shared) if not shared.parts.is_covered_by(peer)]
+        for peer, state in partial:
+            if _is_ready(state) and state.digest == shared.digest:
+                exclude = shared.parts.excluded_by(peer)
+                first_merge.compared([path for path in first_merge.uncompared or () if not exclude(path)])
+        if partial and not self.ctx.awaits_trees():
+            nobody = frozenset[int]()
+            paths = self._by_holders(shared, first_merge.uncompared or ()).get(nobody, [])
+            self._stamp(shared, first_merge.lacked(paths, nobody, nobody))
 
     def _stamp(self, shared: SharedTree, paths: list[TreePath]) -> None:
         """Stamp the entries that are about to be sent, since a member that is away may have deleted their paths."""
@@ -153,7 +180,7 @@ class TreeJoin(Component):
                 first_merge.uncompared = set()  # it takes nothing, so a comparison would change nothing
             else:
                 first_merge.begin(shared.tree)
-        if first_merge.uncompared and not shared.joining and any(state.digest == shared.digest for state in ready):
+        if first_merge.uncompared and not shared.joining and self._equals_a_member(shared):
             first_merge.uncompared = set()
         if not first_merge.uncompared and (shared.joining or not shared.unread):
             self._joined(shared, first_merge)
@@ -167,7 +194,9 @@ class TreeJoin(Component):
             left = len(first_merge.uncompared or ())
             # The last ready member may have timed out in this very call, before `settle` has noticed it.
             ready = [(peer, state) for peer, state in self._members(shared) if _is_ready(state)]
-            if any(state.digest == shared.digest for _, state in ready):
+            if ready:
+                self._compare_with_parts(shared, first_merge)
+            if self._equals_a_member(shared):
                 first_merge.uncompared = set()
             elif ready and left == progress.left and not self._under_way(shared):
                 self._unblock(shared, first_merge, [peer for peer, _ in ready], now)
@@ -197,20 +226,15 @@ class TreeJoin(Component):
 
     def _members(self, shared: SharedTree) -> list[tuple[Peer, TreeState]]:
         """The online peers that sync the tree, and are not joining it."""
-        return [(peer, state) for peer, state in self.ctx.sharing(shared) if not is_joining(peer.trees, shared.name)]
+        return [(peer, state) for peer, state in self.ctx.comparable(shared) if not is_joining(peer.trees, shared.name)]
 
     def _excluded(self, shared: SharedTree) -> list[TreeState]:
         """The states of the tree on members that have paused it, or have other options."""
         return [state for peer, state in self.ctx.left_out(shared) if not is_joining(peer.trees, shared.name)]
 
-    def _absent(self) -> set[str]:
-        """The nodes that this one has met, and that are not online."""
-        here = {self.ctx.name, *(peer.name for peer in self.ctx.online())}
-        return self.ctx.cluster.cluster_state.registry.keys() - here
-
     def _is_cut_off(self) -> bool:
         """Whether this node has met others, and hears none now."""
-        return not any(self.ctx.online()) and bool(self._absent())
+        return not any(self.ctx.online()) and bool(self.ctx.absent())
 
     def _mark(self, shared: SharedTree, mark: JoinMark) -> None:
         """Save why a tree is joining, if it is."""

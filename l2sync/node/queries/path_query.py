@@ -185,7 +185,7 @@ class PathQueries(Component):
         newest = newest_of(one.standing for one in reports if one is not None and one.standing is not None)
         nodes = [self._own_account(question, newest)]
         nodes += self._accounts(question, newest, now)
-        same = all(node.state in ("same", "no tree", "unreachable") for node in nodes) or newest is None
+        same = all(node.state in ("same", "excluded", "no tree", "unreachable") for node in nodes) or newest is None
         return Explanation(
             question.shared.name,
             display_path(question.path),
@@ -197,7 +197,10 @@ class PathQueries(Component):
 
     def _own_account(self, question: _PathQuery, newest: Standing | None) -> NodeAccount:
         cluster = self.ctx.cluster
-        return _account(self.ctx.name, cluster.id if cluster.id != NOID else None, question.mine, newest, here=True)
+        number = cluster.id if cluster.id != NOID else None
+        if (pattern := question.shared.setup.exclude.why(question.path)) is not None:
+            return _excluding(self.ctx.name, number, pattern, here=True)
+        return _account(self.ctx.name, number, question.mine, newest, here=True)
 
     def _accounts(self, question: _PathQuery, newest: Standing | None, now: int) -> Iterator[NodeAccount]:
         mismatches = {one.node: one.text for one in excluded(self.ctx, question.shared) if not one.paused}
@@ -208,8 +211,14 @@ class PathQueries(Component):
             elif peer.name in mismatches:
                 remark = RemarkInfo("options", mismatches[peer.name])
                 yield NodeAccount(peer.name, peer.id, False, "other options", remarks=(remark,))
+            elif (pattern := question.shared.parts.excluded_by(peer).why(question.path)) is not None:
+                yield _excluding(peer.name, peer.id, pattern)
             else:
                 yield _account(peer.name, peer.id, report, newest)
+
+
+def _excluding(name: str, number: int | None, pattern: str, here: bool = False) -> NodeAccount:
+    return NodeAccount(name, number, here, "excluded", remarks=(RemarkInfo("excluded", pattern),))
 
 
 def _account(

@@ -63,7 +63,7 @@ class ReplicationLag(Component):
                 shared.replication_log.note_digest(shared.digest)
 
     def _follow(self, shared: SharedTree, log: ReplicationLog) -> None:
-        sharing = self.ctx.sharing(shared)
+        sharing = (one for one in self.ctx.sharing(shared) if shared.parts.is_alike(one[0]))
         ready = {peer.session: (peer, state) for peer, state in sharing if readiness(state) == TreeReadiness.READY}
         log.retain(ready)
         for peer, state in ready.values():

@@ -157,6 +157,7 @@ class SurveyResponder(Component):
             outlook, text = Outlook.BUSY, "it has not joined the cluster yet"
         else:
             digest, entries = shared.digest, shared.tree.alive
+            text = "has only a part of the tree" if shared.setup.exclude else ""
         nonce = self.ctx.cluster.cluster_state.nonces.tell(now)
         return Surveyed(
             self.ctx.name, nonce, question.nonce, question.number, 0, True, False, outlook, text, digest, entries

@@ -142,6 +142,7 @@ class SurveyClient:
         ready = [(session, one) for session, one in self.answerers.items() if one.host.outlook is Outlook.READY]
         if not ready:
             raise CannotSurvey(self._why_not())
+        ready = [pair for pair in ready if not pair[1].host.text] or ready  # a text says that the tree is partial
         digests = Counter(one.host.digest for _, one in ready)
         self._asked, chosen = min(ready, key=lambda one: (-digests[one[1].host.digest], one[1].host.name))
         self._heard_at = now

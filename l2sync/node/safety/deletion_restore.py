@@ -142,6 +142,7 @@ class DeletionRestore(Component):
         """Peers that can give the tree's content, as (node id, session). Those without local changes come first."""
         ready = [(peer, state) for peer, state in self.ctx.sharing(shared) if readiness(state) == TreeReadiness.READY]
         ready.sort(key=lambda one: (bool(one[1].state & TreeFlag.APART), one[0].id))
+        ready.sort(key=lambda one: not shared.parts.is_covered_by(one[0]))
         return [(peer.id, peer.session) for peer, state in ready if not state.state & TreeFlag.RECEIVES]
 
     # --- other nodes ------------------------------------------------------------------------------

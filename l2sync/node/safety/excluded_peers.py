@@ -13,7 +13,8 @@ from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
 from l2sync.frames import Done, Entries, Feature, Kind, Stage, TreeNote, TreeOption, TreeState, features_in
 from l2sync.modtree import base_of, is_patch, unpack_entry
 from l2sync.node.base.component import Component
-from l2sync.node.base.context import Context, exclusion
+from l2sync.node.base.context import Context, can_compare_parts, exclusion
+from l2sync.node.tree.peer_parts import MAX_PARTS
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.status import ExcludedInfo
 
@@ -76,13 +77,18 @@ def _describe(ctx: Context, peer: Peer, shared: SharedTree, note: TreeNote) -> E
 def _mismatch(ctx: Context, peer: Peer, shared: SharedTree, theirs: TreeOption) -> str:
     """How the options of a tree differ on a peer, and the remedy."""
     ours = shared.setup.options
+    if ours == theirs and not shared.parts.has_room_for(peer):
+        return f"the online hosts have more than {MAX_PARTS} different values of exclude; give some of them the same"
+    if ours == theirs:
+        return f"{ctx.name} has exclude, which the agent on {peer.name} is too old for; upgrade l2sync on {peer.name}"
     if not (differing := [option for option in _SETTINGS if option & (ours ^ theirs)]):
         return f"{peer.name} has an option that the agent on {ctx.name} doesn't know; upgrade l2sync on {ctx.name}"
     here, there = (" and ".join(_SETTINGS[one][one in side] for one in differing) for side in (ours, theirs))
     if Feature.TREE_OPTIONS not in features_in(peer.trees):
         remedy = f"upgrade it and set that there, or remove it on {ctx.name}"
         return f"{ctx.name} has {here}, which the agent on {peer.name} is too old for; {remedy}"
-    return f"{peer.name} has {there}, {ctx.name} has {here}; set the same on all hosts, then run l2sync reload"
+    command = f"l2sync config set tree.{shared.name}.{here.partition(' ')[0]} VALUE"
+    return f"{peer.name} has {there}, {ctx.name} has {here}; set the same on all hosts: {command}"
 
 
 def refusal(ctx: Context, peer: int, tag: int) -> str | None:
@@ -90,10 +96,13 @@ def refusal(ctx: Context, peer: int, tag: int) -> str | None:
 
     None if it does, or if it has no tree that the peer may mean.
     """
+    known = ctx.cluster.peers.get(peer)
     if (shared := ctx.by_tag.get(tag)) is not None:
+        if known is not None and known.trees and not can_compare_parts(known, shared):
+            return _mismatch(ctx, known, shared, shared.setup.options)
         until = shared.holds.paused_until
         return None if until is None else pause_text(shared.name, until, ctx.name)
-    shared, known = ctx.by_name_tag(tag), ctx.cluster.peers.get(peer)
+    shared = ctx.by_name_tag(tag)
     return None if shared is None or known is None else _mismatch(ctx, known, shared, TreeOption(0))
 
 

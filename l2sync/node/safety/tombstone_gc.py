@@ -118,6 +118,8 @@ class TombstoneGc(Component):
         """The tree is the same on every other node that is ready: a stale rejoin ends, and the time is recorded."""
         if shared.joining:
             return  # the others may be joining as well
+        if shared.stale_rejoin is not None and self._awaits_rest(shared):
+            return
         last, wall = self._memories[shared].last_in_sync_s, self.ctx.wall
         if shared.stale_rejoin is not None:
             self.ctx.notify("probation_over", tree=shared.name, reason="this node has nothing that the others lack")
@@ -126,6 +128,11 @@ class TombstoneGc(Component):
             self._end_rejoin(shared)  # paths were read, and had nothing new
         elif wall is not None and (last is None or wall - last >= _EVERY):
             self._record(shared, wall)
+
+    def _awaits_rest(self, shared: SharedTree) -> bool:
+        """Whether only partial peers have confirmed the tree, while another node may know more of the rest."""
+        states = [readiness(state) for peer, state in self.ctx.sharing(shared) if shared.parts.is_covered_by(peer)]
+        return TreeReadiness.READY not in states and bool(states or self.ctx.absent() or self.ctx.left_out(shared))
 
     def _end_rejoin(self, shared: SharedTree) -> None:
         """Neither equal digests nor a user's decision say anything of what is unread: that stays suspect."""
@@ -157,14 +164,19 @@ class TombstoneGc(Component):
         if shared.stale_rejoin is not None:
             if self._all_lost(shared):
                 return shared.stale_rejoin.free(free)
-            return shared.stale_rejoin.sift(shared.tree, free, lacking, shared.replica, self._goes_first(shared))
+            groups = shared.parts.by_holders((peer for peer, _ in self.ctx.sharing(shared)), free)
+            free = []
+            for holders, some in groups.items():
+                first = self._goes_first(shared, holders)
+                free += shared.stale_rejoin.sift(shared.tree, some, lacking, shared.replica, first)
         return free
 
-    def _goes_first(self, shared: SharedTree) -> bool:
-        """Whether no peer will send its version of a path first: each is joining, or has lost its state too."""
+    def _goes_first(self, shared: SharedTree, holders: frozenset[int]) -> bool:
+        """Whether none of a path's holders will send its version first: each is joining, or has lost its state too."""
         joining = {peer.session for peer, _ in self.ctx.sharing(shared) if is_joining(peer.trees, shared.name)}
         lost = {peer.session for peer, state in self.ctx.sharing(shared) if state.state & TreeFlag.LOST}
-        return bool(joining) and all(peer.session in joining | lost for peer, _ in self.ctx.sharing(shared))
+        is_excluded = any(peer.session not in holders for peer, _ in self.ctx.sharing(shared))
+        return bool(joining or is_excluded) and holders <= joining | lost
 
     def _all_lost(self, shared: SharedTree) -> bool:
         """Whether all nodes here have lost their state. Then nobody knows what was deleted, and they begin anew."""

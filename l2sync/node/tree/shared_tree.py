@@ -50,6 +50,7 @@ from .first_merge import FirstMerge
 from .holds import Holds
 from .local_only import LocalOnly
 from .path_failures import PathFailures
+from .peer_parts import PeerParts
 from .replication_log import ReplicationLog
 from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
@@ -127,6 +128,7 @@ class SharedTree:
     changed_at: int = 0
     delta_bases: DeltaBases = field(default_factory=DeltaBases)
     tree: ModTree = field(init=False)
+    parts: PeerParts = field(init=False)
     tag: int = 0
     """The number that names the tree in frames. It depends on the tree's name and options."""
     name_tag: int = 0
@@ -144,6 +146,7 @@ class SharedTree:
         self.write_counter = WriteCounter(self.setup.replica, self.setup.counter, self.draw, self.setup.last_final)
         self.unsent = UnsentChanges(UnsentWalk(self.counter))
         self.tree = self.setup.known
+        self.parts = PeerParts(self.tree, self.tag, self.setup.exclude)
         self.unknown = not self.tree.alive and not self.counter
         self.first_merge = FirstMerge.of(self.setup, self.unknown)
         if self.setup.join_record is not None:

@@ -14,14 +14,14 @@ import stat
 from typing import Literal, Protocol
 
 from l2sync.base.text import to_utf8
+from l2sync.modtree.exclude_rules import IGNORE_FILE
+from l2sync.modtree.patterns import exceeds_limits
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import open_beneath
 from l2sync.store.index.database import FIRST_RELEASE
 
-from .patterns import exceeds_limits
-
-FILE = b".l2syncignore"
+FILE = IGNORE_FILE
 """Name of the ignore file.
 
 It has patterns in the language of `.gitignore` for what is below its directory, and is kept in sync like any file.
@@ -49,6 +49,10 @@ class NotObeyed(Exception):
     """The file doesn't count as it is now. The text says why."""
 
 
+class _Missing(NotObeyed):
+    """The file is gone, and users other than root could have removed it."""
+
+
 class IgnoreFile:
     """The patterns in force of one directory's ignore file. ``memory``: where they are stored; None: nowhere."""
 
@@ -56,9 +60,15 @@ class IgnoreFile:
         self._obeyed = obeyed
         self._memory = memory
         self._fresh = memory is None or memory.meta(_KEY) is None
+        self._is_missing = self._is_deletion_approved = False
         self.trouble: str | None = None
         """Why the file doesn't count as it is now; None if it does."""
         self.text = b"" if obeyed == "none" or memory is None else _unpacked(memory.meta(_KEY) or "")
+
+    def approve_deletion(self) -> bool:
+        """Have the next `refresh` drop the patterns of a missing file. Returns whether it is missing."""
+        self._is_deletion_approved = self._is_missing
+        return self._is_missing
 
     def refresh(self, directory: int) -> bool:
         """Read the file again from its open directory. Returns whether other patterns are in force than before.
@@ -72,12 +82,15 @@ class IgnoreFile:
             if self.text == _HOLD_ALL and exceeds_limits(text):
                 raise NotObeyed("its patterns are too many or too long (shorten it)")
         except NotObeyed as error:
+            self._is_missing = isinstance(error, _Missing)
             kept = "its last valid patterns stay in force" if self.text else "it has no patterns in force"
             if self.text == _HOLD_ALL:
                 kept = "no change is sent until it is valid and within the limits"
             self.trouble = f"it is not used, and {kept}: {error}"
             return False
-        self.trouble = None
+        finally:
+            self._is_deletion_approved = False
+        self.trouble, self._is_missing = None, False
         if text == self.text and not self._fresh:
             return False
         if self._memory is not None and self._memory.meta(_KEY) != (packed := base64.b64encode(text).decode()):
@@ -117,7 +130,7 @@ class IgnoreFile:
             if not stat.S_ISREG(status.st_mode):
                 raise NotObeyed("it is not a regular file")
             if self._obeyed == "root" and (why := _writable_by_others(status)) is not None:
-                raise NotObeyed(f'{why} (chown root, chmod go-w, or ignore_file = "any" in the configuration)')
+                raise NotObeyed(f"{why} (chown root, chmod go-w, or l2sync config set tree.NAME.ignore_file any)")
             with open(fd, "rb", closefd=False) as file:
                 text = file.read(LONGEST + 1)
         except OSError as error:
@@ -135,9 +148,10 @@ class IgnoreFile:
 
     def _absent(self, directory: int) -> bytes:
         """Handle a missing file. It means that there are no patterns, if only root can have removed it."""
-        if self.text and self._obeyed == "root" and _writable_by_others(os.fstat(directory)) is not None:
-            raise NotObeyed(
-                "it is gone, and users other than root could have removed it (an empty file of root's confirms it)"
+        is_guarded = self.text and self._obeyed == "root" and not self._is_deletion_approved
+        if is_guarded and _writable_by_others(os.fstat(directory)) is not None:
+            raise _Missing(
+                "it is gone, and users other than root could have removed it (to confirm: l2sync approve with its path)"
             )
         return b""
 

@@ -9,14 +9,15 @@ from collections.abc import Callable, Iterable
 from functools import lru_cache
 
 from l2sync.modtree import PRIVATE, ROOT, TreePath, ancestors, is_too_long, name, parent
+from l2sync.modtree.exclude_rules import ExcludeRules
+from l2sync.modtree.patterns import MOST_BYTES, Pattern, read_patterns
+from l2sync.modtree.rule_set import Rules
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY, NOT_THERE
 from l2sync.store.fs.tree_root import Beneath
 
 from .ignore_file import FILE, IgnoreFile, Memory, Obeyed
 from .nested_files import Above, NestedIgnoreFiles
-from .patterns import MOST_BYTES, Pattern, read_patterns
-from .rule_set import Rules
 
 _MOST_WARNINGS = 10
 _FILE_NAME = os.fsdecode(FILE)
@@ -32,7 +33,15 @@ class IgnoreMatcher:
     The patterns of the configuration come after those of the tree's files, which can't cancel them. Any thread may ask.
     """
 
-    def __init__(self, patterns: Iterable[str] = (), obeyed: Obeyed = "root", memory: Memory | None = None) -> None:
+    def __init__(
+        self,
+        patterns: Iterable[str] = (),
+        obeyed: Obeyed = "root",
+        memory: Memory | None = None,
+        exclude: Iterable[str] = (),
+    ) -> None:
+        self.exclude = ExcludeRules(exclude)
+        """The paths that this host does without. They count as ignored, and are never expendable."""
         self._memory = memory
         self.private: frozenset[TreePath] = frozenset()
         """The agent's private directories on file systems that are mounted within the tree."""
@@ -76,6 +85,13 @@ class IgnoreMatcher:
         self._warn()
         return changed
 
+    def approve_deletion(self, path: TreePath) -> str | None:
+        """Confirm that an ignore file was deleted. Returns what that means; None if none is missing at this path."""
+        if not path or name(path) != FILE:
+            return None
+        is_missing = self._file.approve_deletion() if path == FILE else self._nested.approve_deletion(parent(path))
+        return "its patterns no longer apply on this host" if is_missing else None
+
     def remember(self) -> None:
         """Store the patterns that a scan has found, and update the warnings. Raises sqlite3.Error."""
         if self._nested.remember():
@@ -101,15 +117,19 @@ class IgnoreMatcher:
         """Whether this path is ignored. The caller must ask about the directories above it."""
         if path == PRIVATE or path.startswith(PRIVATE + b"/") or path in self.private:
             return True
+        if self.exclude.text and self.exclude(path):
+            return True
         rules = self._rules(path)
         return bool(rules.patterns) and rules.ignores(path, directory)
 
     def has_rules_for(self, path: TreePath) -> bool:
         """Whether any pattern applies to this path, and so to the others in its directory."""
-        return bool(self._rules(path).patterns)
+        return bool(self._rules(path).patterns or self.exclude.text)
 
     def why(self, path: TreePath, directory: bool) -> str | None:
         """The pattern that ignores a path or a directory above it, and where it is written; None if none does."""
+        if self.exclude and (pattern := self.exclude.why(path)) is not None:
+            return f"{pattern} in the setting exclude"
         parts = path.split(b"/")
         for count in range(1, len(parts) + 1):
             place = TreePath(b"/".join(parts[:count]))
@@ -129,7 +149,7 @@ class IgnoreMatcher:
 
     def expendable(self, path: TreePath, directory: bool) -> bool:
         """Whether this path is ignored, and may be removed together with its directory."""
-        if path == PRIVATE or path in self.private or not self(path, directory):
+        if path == PRIVATE or path in self.private or self.exclude(path) or not self(path, directory):
             return False
         rules = self._rules(path)
         at = rules.last(path, directory)
@@ -137,7 +157,7 @@ class IgnoreMatcher:
 
     def any_above(self, path: TreePath) -> bool:
         """Whether a directory above the path is ignored."""
-        if not (self._alone.patterns or self._nested.any_patterns or self.private):
+        if not (self._alone.patterns or self._nested.any_patterns or self.private or self.exclude.text):
             return path.startswith(PRIVATE + b"/")
         at = path.find(b"/")
         while at >= 0:

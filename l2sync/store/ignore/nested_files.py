@@ -12,10 +12,10 @@ import contextlib
 import json
 
 from l2sync.modtree import ROOT, TreePath, ancestors
+from l2sync.modtree.patterns import MOST_BYTES, read_patterns
 from l2sync.native.batch_loops import are_missing
 
 from .ignore_file import FILE, IgnoreFile, Memory, Obeyed
-from .patterns import MOST_BYTES, read_patterns
 
 _KEY = "ignore_files"
 MAX_TEXT = 4 << 20
@@ -101,6 +101,10 @@ class NestedIgnoreFiles:
         if file.trouble is not None:
             self.troubles[place] = file.trouble
         self._unsaved = True
+
+    def approve_deletion(self, place: TreePath) -> bool:
+        """As `IgnoreFile.approve_deletion`, for the file of a directory."""
+        return place in self._files and self._files[place].approve_deletion()
 
     def forget(self, place: TreePath) -> None:
         """Forget a directory's file."""

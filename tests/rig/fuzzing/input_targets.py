@@ -26,14 +26,14 @@ from l2sync.agent.runtime.driver import Driver
 from l2sync.base.formats import LaterFormat
 from l2sync.frames import KEY_SIZE, LocalError, format_key, load_keys
 from l2sync.modtree import TreePath, to_entry
+from l2sync.modtree.patterns import LONGEST_LINE, MOST_BYTES, MOST_LINES, read_patterns
+from l2sync.modtree.rule_set import Rules
 from l2sync.node import api
 from l2sync.node.tree.conflict_copies import Conflict
 from l2sync.schema.requests import decode_reply
 from l2sync.schema.status import NodeInfo, Status
 from l2sync.store import Paused, TreeStore, is_damage
 from l2sync.store.history.restore import RestoreResult
-from l2sync.store.ignore.patterns import LONGEST_LINE, MOST_BYTES, MOST_LINES, read_patterns
-from l2sync.store.ignore.rule_set import Rules
 from tests.rig.agent_parts import control_service_of
 
 

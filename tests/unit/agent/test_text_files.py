@@ -19,8 +19,8 @@ from l2sync.agent.config.toml_text import parse_toml
 from l2sync.agent.host.key_file import read_keys
 from l2sync.bridge.settings import OverlaySettings
 from l2sync.gate.http.settings import HttpSettings
+from l2sync.modtree.patterns import read_patterns
 from l2sync.store.ignore.ignore_file import IgnoreFile
-from l2sync.store.ignore.patterns import read_patterns
 from l2sync.system.settings import SettingsError
 from l2sync.system.text_file import MAX_BYTES, TextFileError, read_text_file
 

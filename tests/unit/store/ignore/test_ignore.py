@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from l2sync.modtree import TreePath
-from l2sync.store.ignore.patterns import LONGEST_LINE, MOST_LINES, parse, read_patterns
-from l2sync.store.ignore.rule_set import Rules
+from l2sync.modtree.patterns import LONGEST_LINE, MOST_LINES, parse, read_patterns
+from l2sync.modtree.rule_set import Rules
 from tests.rig.replica import Replica
 
 Make = Callable[..., Replica]

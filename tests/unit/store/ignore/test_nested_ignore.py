@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from l2sync.modtree import TreePath
+from l2sync.modtree.patterns import read_patterns
 from l2sync.store.commit import expendable
 from l2sync.store.ignore import matcher, nested_files
 from l2sync.store.ignore.matcher import IgnoreMatcher
-from l2sync.store.ignore.patterns import read_patterns
 from tests.rig.replica import Replica
 
 Make = Callable[..., Replica]

@@ -7,12 +7,11 @@ An expression matches a whole path (bytes) from the file's directory on. A linea
 from __future__ import annotations
 
 import contextlib
-import os
 import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from l2sync.modtree import ROOT, TreePath
+from .paths import ROOT, TreePath
 
 MOST_LINES = 1000
 """The most patterns that one file may have."""
@@ -100,11 +99,11 @@ def exceeds_limits(text: bytes) -> bool:
     return False
 
 
-def exact_patterns(paths: Iterable[TreePath]) -> tuple[str, ...]:
+def exact_patterns(paths: Iterable[TreePath]) -> tuple[bytes, ...]:
     """Lines that match these paths, and let none be deleted with its directory. They may follow any other lines."""
     escaped = (re.sub(rb"[*?[\\ ]", rb"\\\g<0>", path) for path in paths)
-    lines = tuple(os.fsdecode(b"/" + re.sub(rb"[\r\n]", b"?", path)) for path in escaped)
-    return ("# l2sync: precious", *lines) if lines else ()
+    lines = tuple(b"/" + re.sub(rb"[\r\n]", b"?", path) for path in escaped)
+    return (b"# l2sync: precious", *lines) if lines else ()
 
 
 def parse(line: bytes) -> Pattern:

@@ -1,0 +1,74 @@
+"""A tree as a partial host would have it, so that the two can be compared by their digests (decision 150)."""
+
+# ruff: noqa: SLF001 - it copies the records of another `ModTree`, whose methods are exported names
+
+from __future__ import annotations
+
+from .entry import DIR, FILE, TOMBSTONE, as_written
+from .exclude_rules import ExcludeRules
+from .merge import is_conflict_copy
+from .paths import ROOT, TreePath, child_path, directories_above
+from .tree import ModTree
+
+
+class Projection(ModTree):
+    """A copy of ``source`` without the excluded paths. Only `refresh` may change it.
+
+    A deleted directory that lingers only for excluded paths is a tombstone here, as it is on the partial host.
+    """
+
+    def __init__(self, source: ModTree, exclude: ExcludeRules) -> None:
+        super().__init__()
+        self._source, self._exclude = source, exclude
+        self._records, self._copies_by_name = source._records, source._copies_by_name
+        self._changed = {ROOT}
+        source._change_sets.append(self._changed)
+        waiting = [ROOT]
+        while waiting:
+            waiting += self._copy_children(waiting.pop())
+
+    def close(self) -> None:
+        """Stop following the source."""
+        self._source._change_sets[:] = [one for one in self._source._change_sets if one is not self._changed]
+
+    def refresh(self) -> None:
+        """Apply the source's changes. The cost depends on their number only."""
+        changed = [path for path in self._changed if not self._exclude(path)]
+        self._changed.clear()
+        for path in sorted(directories_above(changed).union(changed), reverse=True):  # children first
+            self._copy(path)
+
+    def _copy_children(self, directory: TreePath) -> list[TreePath]:
+        """Copy what is in a directory. Returns the children that have something below them."""
+        children = self._source._directories[directory]
+        excluded = self._exclude.among(directory, list(children.names()))
+        if rows := [row for row in children.rows() if row[1] and row[0] not in excluded]:
+            own = self._directories[directory] if directory in self._directories else self._reach(directory)
+            for child, record, digest in rows:
+                own.add(child, record, digest)
+                if self._count_record(record) or is_conflict_copy(TreePath(child)):
+                    self._changed.add(child_path(directory, child))
+        return [child_path(directory, child) for child in children.deeper - excluded]
+
+    def _copy(self, path: TreePath) -> None:
+        record, digest = self._source._find(path)
+        if not record:
+            self.remove(path)
+            return
+        self._set(path, record, digest)
+        if self._count_record(record) and not self._has_living_below(path):
+            self.put(as_written(self._records.entry(path, record)))
+        elif path in self._source.conflicts:
+            self.conflicts.add(path)
+
+    def _count_record(self, record: bytes) -> bool:
+        """Add a record to the counts. Returns whether it is of a lingering directory."""
+        kind, size = self._records.kind_and_size(record)
+        self._count += 1
+        self.alive += kind is not TOMBSTONE
+        self.size += size if kind is FILE else 0
+        return kind is DIR and size > 0
+
+    def _has_living_below(self, directory: TreePath) -> bool:
+        paths = (child_path(directory, child) for child in self.undeleted_children(directory))
+        return any(path in self or self._has_living_below(path) for path in paths)

@@ -1,0 +1,85 @@
+"""The rules for batches from and to peers that have only a part of a tree (decision 150)."""
+
+from __future__ import annotations
+
+from l2sync.cluster import Peer
+from l2sync.modtree import Entry, Kind, TreePath, as_written, child_path, covers, merge
+from l2sync.modtree.generations import is_deliberate
+from l2sync.modtree.opened_directory import opens
+from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.replicas import lineage
+from l2sync.node.base.context import Context
+from l2sync.node.tree.shared_tree import SharedTree
+
+from .closed_ancestors import as_directory, possible_openers
+from .incoming_batch import IncomingBatch
+from .pointer_filter import CATCHING_UP
+
+
+def without_unwanted(ctx: Context, shared: SharedTree, entries: PackedEntries) -> PackedEntries:
+    """The entries without those that this node, or all of its receivers, exclude."""
+    if own := shared.setup.exclude:  # the late recovery of a commit may have adopted some
+        entries = entries.select([not own(path) for path in entries.paths])
+    rules = {shared.parts.excluded_by(peer) for peer, _ in ctx.sharing(shared)}
+    if not rules or not all(rules):
+        return entries
+    return entries.select([not all(exclude(path) for exclude in rules) for path in entries.paths])
+
+
+def is_blind_replacement(ctx: Context, shared: SharedTree, entry: Entry) -> bool:
+    """Whether an entry takes the place of a directory with content that its author excludes, and will never hear of."""
+    return any(peer.name == entry.host and _hides_content(shared, peer, entry.path) for peer, _ in ctx.sharing(shared))
+
+
+def without_unverifiable_openings(
+    ctx: Context, batch: IncomingBatch, entries: PackedEntries, now: int
+) -> PackedEntries:
+    """Put off the openings of directories that have content which the batch's origin excludes (decision 135).
+
+    The opener may have removed some of it first, which the origin can't tell. So the opening has to come from a node
+    that has the content, unless its opener excludes that too. What is left out is added to ``batch.put_off``.
+    """
+    shared, peer = batch.shared, ctx.cluster.cluster_state.sessions.get(batch.key[0])
+    if peer is None or shared.parts.is_covered_by(peer):
+        return entries
+    for entry in entries.exceptions:
+        mine = shared.tree.get(entry.path) if entry.kind in (Kind.DIR, Kind.TOMBSTONE) else None
+        if mine is None or not _is_opened(shared, mine, entry) or not _hides_content(shared, peer, entry.path):
+            continue
+        if _is_opened_blindly(ctx, shared, peer, mine, as_directory(entry)):
+            continue
+        if opens(as_directory(entry), mine):  # it also keeps somebody out, on which its new content relies
+            batch.put_off.update((path, CATCHING_UP) for path in entries.paths if covers(entry.path, path))
+        reason = batch.put_off[entry.path] = (
+            f"it is not opened to more users, because {peer.name} excludes some of its content; "
+            "start the host that opened it, or set owner and mode by hand"
+        )
+        shared.path_failures.cannot_apply(entry.path, reason, b"", now)
+    return entries.without(batch.put_off)
+
+
+def _is_opened(shared: SharedTree, mine: Entry, theirs: Entry) -> bool:
+    may_yield = shared.withholds(mine.path) or mine.path in shared.local_only.known
+    return opens(mine, as_directory(theirs if may_yield else merge(as_written(mine), as_written(theirs)).winner))
+
+
+def _is_opened_blindly(ctx: Context, shared: SharedTree, origin: Peer, mine: Entry, theirs: Entry) -> bool:
+    """Whether a user has opened a directory on a node that excludes at least what the origin does."""
+    excluded_by = shared.parts.excluded_by
+    blind = {
+        lineage(state.replica) for one, state in ctx.sharing(shared) if excluded_by(one).includes(excluded_by(origin))
+    }
+    is_by_user = not shared.withholds(mine.path) and is_deliberate(mine, theirs)
+    return is_by_user and possible_openers(shared, mine, theirs) <= blind
+
+
+def _hides_content(shared: SharedTree, peer: Peer, directory: TreePath) -> bool:
+    """Whether something that a peer excludes exists below a directory."""
+    exclude = shared.parts.excluded_by(peer)
+    waiting = [directory] if exclude else []
+    while waiting:
+        names = list(shared.tree.undeleted_children(place := waiting.pop()))
+        if exclude.among(place, names):
+            return True
+        waiting += shared.tree.with_children(child_path(place, child) for child in names)
+    return False
