@@ -27,7 +27,7 @@ from .config.ambiguities import ambiguities
 from .config.errors import ConfigError, Fault
 from .config.file import Config, load_config
 from .config.host_identity import identity_faults
-from .config_reload import apply_config, goes_on
+from .config_reload import NOTHING_APPLIED, RESTART_KEYS, apply_config, goes_on
 from .control.path_names import Refusal
 from .control.reload_state import ReloadState
 from .control.server import ControlServer
@@ -63,8 +63,6 @@ REFUSED_S = 15.0
 """The wait after the cluster has refused this node, before it tries to join again."""
 GROUP_S = 2.0
 """How long the start waits for the name service. Then the agent runs without its control group, until that is known."""
-_RESTART_KEYS = ("state_dir", "control_socket", "control_group")
-"""The settings of [node] that a reload can't change."""
 
 
 class Next(Enum):
@@ -428,7 +426,7 @@ class Agent:
             self.notifier.ready()
         self._reloads.faults = tuple(faults)
         if faults:
-            raise Refusal("not_reloaded", [*faults, "nothing was applied"])
+            raise Refusal("not_reloaded", [*faults, NOTHING_APPLIED])
         return [self._reloads.restart_text(), "all other settings are in force"] if self._reloads.restart_keys else []
 
     def _objections(self, keys: dict[int, bytes]) -> list[str]:
@@ -439,7 +437,7 @@ class Agent:
 
     def _take_up(self, config: Config, keys: dict[int, bytes]) -> None:
         old = self.config
-        fixed = {key: getattr(old.node, key) for key in _RESTART_KEYS}
+        fixed = {key: getattr(old.node, key) for key in RESTART_KEYS}
         self._reloads.restart_keys = tuple(f"node.{key}" for key in fixed if getattr(config.node, key) != fixed[key])
         set_up_logs(config.log.format, config.log.level)
         _warn_of_ambiguities(config)

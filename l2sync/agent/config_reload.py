@@ -14,6 +14,10 @@ from .config.tree_settings import limits
 
 if TYPE_CHECKING:
     from .node_runtime import NodeRuntime
+RESTART_KEYS = ("state_dir", "control_socket", "control_group")
+"""The settings of [node] that a reload can't change."""
+NOTHING_APPLIED = "nothing was applied"
+"""The last line of the reply to a reload that is refused as a whole."""
 _OF_TREES = (
     "ignore",
     "ignore_file",

@@ -45,11 +45,14 @@ def configuration_text(
     if not interface and tables["cluster"].get("transport") == "udp":
         del tables["cluster"]["interface"]
     parts = [_table(f"[{name}]", keys) for name, keys in tables.items()]
-    for name, path in trees:
-        parts.append(
-            _table("[[tree]]", {"name": name, "path": path, **_NEW_TREE, **(tree_settings or {}).get(name, {})})
-        )
+    parts += [tree_table(name, path, (tree_settings or {}).get(name, {})) for name, path in trees]
     return _HEAD + "\n".join(parts)
+
+
+def tree_table(name: str, path: str, settings: Mapping[str, Value | None]) -> str:
+    """The text of a [[tree]]: the safe values of a new tree, overridden by ``settings``. None leaves a key out."""
+    keys = {"name": name, "path": path, **_NEW_TREE, **settings}
+    return _table("[[tree]]", {key: value for key, value in keys.items() if value is not None})
 
 
 def _table(header: str, keys: Mapping[str, Value]) -> str:

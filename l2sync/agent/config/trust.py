@@ -25,7 +25,8 @@ def trust_of(config: Config, tree: TreeSection) -> str:
     if privileged:
         return f"{_WHAT} are taken from other hosts (only root can write to the tree's root)"
     why = f"a user other than root {'could once' if only_root else 'can'} write to the tree's root"
-    return f"{_WHAT} are refused from other hosts ({why}); to take them, set privileged = true for the tree, and reload"
+    remedy = f"to take them, set privileged = true: l2sync config set tree.{tree.name}.privileged true"
+    return f"{_WHAT} are refused from other hosts ({why}); {remedy}"
 
 
 def takes_roots_files(config: Config, tree: TreeSection) -> bool:

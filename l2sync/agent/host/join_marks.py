@@ -1,7 +1,8 @@
 """The files that say whether a tree has yet to join the cluster's (decision 72). Earlier releases ignore them.
 
-`l2sync init --invite` writes a random token for each tree beside the configuration, whose ``state_dir`` may still be
-edited. The agent can't write there. It keeps the last token that it has seen beside the index, with the `JoinMark`.
+`l2sync init --invite` and `l2sync tree add` write a random token for each tree beside the configuration, whose
+``state_dir`` may still be edited. The agent can't write there. It keeps the last token that it has seen beside the
+index, with the `JoinMark`.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import msgspec
 
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.base.formats import JsonFormat, LaterFormat
+from l2sync.modtree.exclude_rules import ExcludeRules
 from l2sync.node.api import JoinMark, RememberJoin, TreeSetup
 from l2sync.node.api.settings import JoinRecord
 
@@ -28,6 +30,8 @@ class _State(msgspec.Struct, frozen=True):
     mark: JoinMark | None = None
     last_in_sync_s: int | None = None
     record: JoinRecord | None = None
+    exclude: tuple[str, ...] = ()
+    """The setting at the last start."""
 
 
 _STATE = JsonFormat("the mark of a joining tree", _State)
@@ -58,6 +62,13 @@ def mark_invited(config: Path, trees: Iterable[str]) -> None:
         _tokens_file(config).save(config.parent, _tokens(config) | new)
 
 
+def unmark_invited(config: Path, tree: str) -> None:
+    """Remove the token that an earlier tree of this name has left. Raises OSError, ConfigError."""
+    tokens = _tokens(config)
+    if tokens.pop(tree, None) is not None:
+        _tokens_file(config).save(config.parent, tokens)
+
+
 def clear_invited(config: Path) -> None:
     """Remove the tokens that an earlier configuration of this name has left. Raises OSError."""
     (config.parent / _tokens_file(config).name).unlink(missing_ok=True)
@@ -77,6 +88,10 @@ def load_join_mark(config: Path, state_dir: Path, setup: TreeSetup) -> TreeSetup
         state = _State(token, JoinMark.EXPECTED, last_in_sync_s)
     elif state.mark is not None and last_in_sync_s not in (None, state.last_in_sync_s):
         state = _State(token)  # an earlier release has synced the tree meanwhile
+    if state.mark is None and not setup.lost and not setup.exclude.includes(ExcludeRules(stored.exclude)):
+        # Files at paths that were excluded may be outdated, so they must not beat the cluster's (decision 150).
+        state = _State(token, JoinMark.POSSIBLE, last_in_sync_s, JoinRecord(()))
+    state = msgspec.structs.replace(state, exclude=setup.exclude.patterns)
     if state != stored:
         join_file(tree).save(state_dir, state)
     return dataclasses.replace(setup, join=state.mark, join_record=state.record)
@@ -84,7 +99,8 @@ def load_join_mark(config: Path, state_dir: Path, setup: TreeSetup) -> TreeSetup
 
 def save_join_mark(state_dir: Path, effect: RememberJoin) -> None:
     """Write a tree's mark durably. Raises OSError."""
-    state = _State(_load(state_dir, effect.tree).token, effect.mark, effect.last_in_sync_s, effect.record)
+    stored = _load(state_dir, effect.tree)
+    state = _State(stored.token, effect.mark, effect.last_in_sync_s, effect.record, stored.exclude)
     join_file(effect.tree).save(state_dir, state)
 
 

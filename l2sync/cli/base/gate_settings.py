@@ -102,6 +102,13 @@ def read_overlay_settings(file: Path) -> OverlaySettings:
     return _section(_document(file), file, "overlay", OverlaySettings)
 
 
+def parse_overlay_settings(text: str, file: Path) -> OverlaySettings:
+    """Check the section [overlay] in the text of a configuration. Raises ConfigError."""
+    from l2sync.bridge.settings import OverlaySettings
+
+    return _section(parse_toml(text, str(file)), file, "overlay", OverlaySettings)
+
+
 def _document(file: Path) -> Mapping[str, Any]:
     """The parsed file; empty if it is the default one, and missing. Raises ConfigError."""
     if file == DEFAULT_CONFIG and not file.exists():

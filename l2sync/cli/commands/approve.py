@@ -37,7 +37,7 @@ def approve(tree: str, span: int | None, yes: bool, socket: Path | None) -> None
     If TREE has not joined its cluster, and no host that has it will come, approve goes on with the files here.
 
     TREE:PATH, or the path itself, approves a change of a mount inside a tree. Files that are no longer there count as
-    deleted.
+    deleted. If PATH is a deleted .l2syncignore whose patterns are still in force, they end on this host.
 
     Exit status 1: nothing is held.
     \f

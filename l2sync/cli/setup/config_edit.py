@@ -1,4 +1,4 @@
-"""Sets keys in a TOML file that people have written. Each line that need not change keeps its bytes."""
+"""Edits a TOML file that people have written. Each line that need not change keeps its bytes."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from l2sync.agent.config.toml_text import parse_toml, split_toml
 from l2sync.base.text import wide_encoding
 from l2sync.system.replace_file import replace_file
 
-Value: TypeAlias = str | int | list[str]
+Value: TypeAlias = str | int | float | list[str] | dict[str, str]
 Changes: TypeAlias = Mapping[str, Value]
-"""New values by key: ``table.key``, or ``key`` at the top level."""
+"""New values by key: ``table.key``, ``tree.NAME.key``, or ``key`` at the top level."""
 
 _LINE = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
 _BOM = codecs.BOM_UTF8.decode()
@@ -29,9 +29,18 @@ _BOM = codecs.BOM_UTF8.decode()
 
 def assignment(key: str, value: Value) -> str:
     """A key and its value as a line of TOML, without the line break."""
+    return f"{key} = {literal(value)}"
+
+
+def literal(value: Value) -> str:
+    """A value as TOML, in one line."""
     import tomlkit
 
-    return f"{key} = {tomlkit.item(value).as_string()}"
+    if isinstance(value, dict):
+        table = tomlkit.inline_table()
+        table.update(value)
+        return table.as_string()
+    return tomlkit.item(value).as_string()
 
 
 def edit_file(file: Path, changes: Changes, validate: Callable[[str], object]) -> Changes:
@@ -39,55 +48,124 @@ def edit_file(file: Path, changes: Changes, validate: Callable[[str], object]) -
 
     ``validate`` gets the new text first. Raises ConfigError, and then the file is as it was.
     """
-    target = Path(os.path.realpath(file))
-    text = read_text(file, "create it with l2sync init")
-    document = parse_toml(text, str(file))
-    changes = {name: value for name, value in changes.items() if _get(document, name) != value}
+    old = new = read_editable(file)
+    document = parse_toml(old, str(file))
+    changes = {name: value for name, value in changes.items() if value_in(document, name) != value}
     if not changes:
         return changes
-    old = new = "".join(split_toml(text))
     for name, value in changes.items():
-        new = _with_value(new, name, value, str(file))
+        new = with_value(new, name, value, str(file))
     validate(new)
-    try:
-        if not stat.S_ISREG((status := target.stat()).st_mode):
-            raise ConfigError([Fault(str(file), "", "it is not a regular file", "give the path of the file itself")])
-        attributes = _extended_attributes(target)
-        content = _patched(target.read_bytes(), old, new)
-        replace_file(target, content, stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid))
-        for name, data in attributes.items():  # such as an ACL, or the label of SELinux
-            with suppress(OSError):
-                os.setxattr(target, name, data)
-    except OSError as error:
-        wanted = ", ".join(assignment(*change) for change in changes.items())
-        raise ConfigError([Fault(str(file), "", f"it can't be changed: {error.strerror}", f"set {wanted}")]) from None
+    write_edited(file, old, new, f"set {', '.join(assignment(*change) for change in changes.items())}")
     return changes
 
 
-def _get(document: Mapping[str, Any], name: str) -> object:
+def read_editable(file: Path) -> str:
+    """The normalized text of a file, which the functions here work on. Raises ConfigError."""
+    return "".join(split_toml(read_text(file, "create it with l2sync init")))
+
+
+def write_edited(file: Path, old: str, new: str, remedy: str) -> bytes:
+    """Change a file from one normalized text to another. Returns its former content. Raises ConfigError."""
+    try:
+        if not stat.S_ISREG(file.stat().st_mode):
+            raise ConfigError([Fault(str(file), "", "it is not a regular file", "give the path of the file itself")])
+        original = file.read_bytes()
+        if read_editable(file) != old:
+            raise ConfigError([Fault(str(file), "", "another program has changed it meanwhile", "repeat the command")])
+        replace_content(file, _patched(original, old, new))
+    except OSError as error:
+        raise ConfigError([Fault(str(file), "", f"it can't be changed: {error.strerror}", remedy)]) from None
+    return original
+
+
+def replace_content(file: Path, content: bytes) -> None:
+    """Replace a file atomically, with its owner, mode and attributes. A symbolic link is followed. Raises OSError."""
+    target = Path(os.path.realpath(file))
+    status, attributes = target.stat(), _extended_attributes(target)
+    replace_file(target, content, stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid))
+    for name, data in attributes.items():  # such as an ACL, or the label of SELinux
+        with suppress(OSError):
+            os.setxattr(target, name, data)
+
+
+def value_in(document: Mapping[str, Any], name: str) -> Any:
+    """The value of a key in a parsed file; None if it is not set."""
     table, _, key = name.rpartition(".")
+    return (_table_in(document, table) or {}).get(key)
+
+
+def tables_in(document: Mapping[str, Any], array: str) -> list[dict[str, Any]]:
+    """The tables of an array such as ``tree`` or ``queue.feed``."""
+    tables = value_in(document, array)
+    return [table for table in tables if isinstance(table, dict)] if isinstance(tables, list) else []
+
+
+def _table_in(document: Mapping[str, Any], table: str) -> dict[str, Any] | None:
+    array, _, name = table.partition(".")
+    if name:
+        return next((one for one in tables_in(document, array) if one.get("name") == name), None)
     values = document.get(table) if table else document
-    return values.get(key) if isinstance(values, dict) else None
+    return values if isinstance(values, dict) else None
 
 
-def _with_value(text: str, name: str, value: Value, file: str) -> str:
-    """The text with one key set. Raises ConfigError unless the result means just that."""
+def with_value(text: str, name: str, value: Value | None, file: str) -> str:
+    """The text with one key set, or for None removed. Raises ConfigError unless the result means just that."""
     from tomlkit.exceptions import TOMLKitError
 
     table, _, key = name.rpartition(".")
     expected = parse_toml(text, file)
-    values = expected.setdefault(table, {}) if table else expected
-    if isinstance(values, dict):
+    if table and "." not in table:
+        expected.setdefault(table, {})
+    if (values := _table_in(expected, table)) is not None:
         values[key] = value
-        for candidate in _candidates(text if text.endswith("\n") else text + "\n", table, key, value, file):
+        if value is None:
+            del values[key]
+        for candidate in _candidates(_terminated(text), table, key, value, file):
             with suppress(ConfigError, TOMLKitError):
-                if parse_toml(edited := candidate(), file) == expected:
+                if _pruned(parse_toml(edited := candidate(), file)) == _pruned(expected):
                     return edited
-    remedy = f"set {assignment(name, value)} yourself, and repeat the command"
+    remedy = f"{'remove it' if value is None else f'set {assignment(name, value)}'} yourself, and repeat the command"
     raise ConfigError([Fault(file, name, "it can't be set in this file's notation", remedy)])
 
 
-def _candidates(text: str, table: str, key: str, value: Value, file: str) -> Iterator[Callable[[], str]]:
+def with_tree(text: str, table: str, file: str) -> str:
+    """The text with one more [[tree]], whose text is ``table``. Raises ConfigError."""
+    if "tree" in parse_toml(_sections(text)[0], file):
+        raise _inline_array(file, "tree")
+    return _terminated(text) + "\n" * (not text.endswith("\n\n")) + table
+
+
+def without_tables(text: str, array: str, key: str, value: str, file: str) -> str:
+    """The text with those tables of an array commented out whose ``key`` has this value. Raises ConfigError."""
+
+    def matches(part: str) -> bool:
+        return any(table.get(key) == value for table in tables_in(parse_toml(part, file), array))
+
+    sections = _sections(text)
+    for number, section in enumerate(sections):
+        if matches(section):
+            if not section.lstrip().startswith("[["):
+                raise _inline_array(file, array)
+            sections[number] = re.sub(r"(?m)^(?=[ \t]*[^#\s])", "# removed: ", section)
+    return "".join(sections)
+
+
+def _inline_array(file: str, array: str) -> ConfigError:
+    remedy = f"write each of its tables as [[{array}]], and repeat the command"
+    return ConfigError([Fault(file, array, "it can't be changed in this file's notation", remedy)])
+
+
+def _terminated(text: str) -> str:
+    return text if text.endswith("\n") else text + "\n"
+
+
+def _pruned(document: Mapping[str, Any]) -> dict[str, Any]:
+    """A document without its empty tables, which mean the same as missing ones."""
+    return {key: value for key, value in document.items() if value != {}}
+
+
+def _candidates(text: str, table: str, key: str, value: Value | None, file: str) -> Iterator[Callable[[], str]]:
     """The ways to set a key, the most fitting one first.
 
     tomlkit gets one section only, because it would move a [[tree]] up to the one before it.
@@ -98,22 +176,27 @@ def _candidates(text: str, table: str, key: str, value: Value, file: str) -> Ite
         return lambda: "".join([*sections[:number], edit(sections[number]), *sections[number + 1 :]])
 
     for number, section in enumerate(sections):
-        document = parse_toml(section, file)
-        values = document.get(table) if table else None if number else document
+        values = _table_in(parse_toml(section, file), table) if table or not number else None
         if values is None:
             continue
-        if key not in values:
+        if key not in values and value is not None:
             written = f"{table}.{key}" if table and not number else key
             yield replacing(number, partial(_inserted, key=written, value=value))
         yield replacing(number, lambda old: _assigned(old, table, key, value))
-    yield lambda: f"{text}\n[{table}]\n{assignment(key, value)}\n"
+    if value is not None:
+        yield lambda: f"{text}\n[{table}]\n{assignment(key, value)}\n"
 
 
-def _assigned(section: str, table: str, key: str, value: Value) -> str:
+def _assigned(section: str, table: str, key: str, value: Value | None) -> str:
     import tomlkit
 
     document: Any = tomlkit.parse(section)
-    (document[table] if table else document)[key] = value
+    values = _table_in(document, table)
+    assert values is not None
+    if value is None:
+        values.pop(key, None)
+    else:
+        values[key] = tomlkit.value(literal(value))
     return tomlkit.dumps(document)
 
 

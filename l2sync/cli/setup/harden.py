@@ -12,6 +12,7 @@ import click
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_SOCKET, DEFAULT_STATE_DIR
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config, load_config
+from l2sync.cli.base.changes import say_unchanged
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import printable, say
 from l2sync.cli.base.parameters import HomePath
@@ -25,7 +26,7 @@ _SYSTEM = ("/usr", "/boot", "/efi")
 """What ProtectSystem=yes makes read-only."""
 _MAX_UNIT_NAME = 255
 _HEAD = """\
-# Written by `l2sync harden`. Run it again after trees are added or moved.
+# Written by `l2sync harden`. Run it again after trees are added or moved by hand.
 [Unit]
 # The agent must start after the trees' file systems are mounted, and end before they are unmounted.
 # Not RequiresMountsFor=: after a disk that comes too late, systemd would never start the agent.
@@ -58,8 +59,9 @@ ProtectHome={homes}
 def harden(config: Path, output: Path) -> None:
     """Write a systemd drop-in by which the service may write only to the trees of the configuration.
 
-    Run this command again after trees are added or moved. `l2sync check` reminds you of it. The drop-in takes effect
-    when the agent is restarted: systemctl daemon-reload && systemctl restart l2sync
+    `l2sync tree` and `l2sync config` keep it up to date. Run this command again after you have edited a tree's path;
+    `l2sync check` reminds you of it. The drop-in takes effect when the agent is restarted: systemctl daemon-reload &&
+    systemctl restart l2sync
     \f
     With the drop-in, the service starts after the trees' file systems are mounted, and stops before they are unmounted.
     """
@@ -69,19 +71,36 @@ def harden(config: Path, output: Path) -> None:
         raise Failure(error.lines, Code.CONFIG) from None
     if output == Path("-"):
         say(drop_in(loaded).rstrip().split("\n"))
+    elif not write_drop_in(loaded, output):
+        say_unchanged(f"{output} is up to date")
     else:
-        write_drop_in(loaded, output)
         say([f"wrote {output}", "to apply it: systemctl daemon-reload && systemctl restart l2sync"])
 
 
-def write_drop_in(config: Config, place: Path = DROP_IN) -> None:
-    """Write the drop-in for these trees; replaces an old one. Raises Failure."""
+def write_drop_in(config: Config, place: Path = DROP_IN) -> bool:
+    """Write the drop-in for these trees, unless it is up to date. Returns whether it did. Raises Failure."""
     text = drop_in(config)
     try:
+        if place.is_file() and place.read_bytes() == text.encode():
+            return False
         place.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         replace_file(place, text.encode(), 0o644)
     except OSError as error:
         raise Failure(f"{error.filename or place}: {error.strerror}") from None
+    return True
+
+
+def needs_new_drop_in(old: Config | None, new: Config, place: Path = DROP_IN) -> bool:
+    """Whether the service needs other writable paths after a change of the configuration."""
+    before, after = set(_written_to(old) if old else ()), set(_written_to(new))
+    if place.exists():
+        return before != after
+    return any(_within(os.path.realpath(path), _SYSTEM) for path in after - before)
+
+
+def is_temporary(path: str) -> bool:
+    """Whether a path is in a directory of which the service has a private one (PrivateTmp=)."""
+    return _within(path, _TEMPORARY) or _within(os.path.realpath(path), _TEMPORARY)
 
 
 def allow_mounts_in_homes(place: Path = DROP_IN) -> None:

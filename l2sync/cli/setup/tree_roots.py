@@ -12,10 +12,9 @@ from pathlib import Path
 from l2sync.agent.config.file import TreeSection
 from l2sync.agent.config.writers import who_changes
 from l2sync.base.values import parse_size
+from l2sync.cli.base.changes import say_changed
 from l2sync.cli.base.exit_codes import Failure
-from l2sync.cli.base.output import say
-
-from .invitation import RootAttributes
+from l2sync.schema.trees import RootAttributes
 
 MODE = 0o755
 _PRIVATE = ".l2sync"
@@ -42,18 +41,6 @@ def versions_limit(path: str) -> str | None:
     return None
 
 
-def root_attributes(tree: TreeSection) -> RootAttributes | None:
-    """Owner and mode of a tree's root, as other hosts get them; None if they are unknown."""
-    try:
-        status = os.stat(tree.path)
-        by_name = tree.owners == "name"
-        user = pwd.getpwuid(status.st_uid).pw_name if by_name and status.st_uid else status.st_uid
-        group = grp.getgrgid(status.st_gid).gr_name if by_name and status.st_gid else status.st_gid
-    except (OSError, KeyError):
-        return None
-    return RootAttributes(user, group, stat.S_IMODE(status.st_mode))
-
-
 def make_directories(path: Path) -> None:
     """Create a directory and those above it, readable by all whatever the umask. Raises OSError."""
     umask = os.umask(0o777 & ~MODE)
@@ -63,41 +50,47 @@ def make_directories(path: Path) -> None:
         os.umask(umask)
 
 
-def prepare_root(tree: TreeSection, attributes: RootAttributes | None, joining: bool) -> None:
+def prepare_root(tree: TreeSection, attributes: RootAttributes | None, joining: bool, with_files: bool = False) -> None:
     """Create a tree's root if it is missing, and give an empty one the cluster's ``attributes``. Raises Failure.
 
     The agent lets no other host open a root to other users (decision 61), so that has to be done here.
+    ``with_files``: whether the user has agreed to that for a root that is not empty.
     """
     try:
         if missing := not os.path.lexists(tree.path):
             make_directories(Path(tree.path))
-            say(f"created {tree.path}")
+            say_changed(f"created {tree.path}")
         if not (joining and (missing or attributes) and os.path.isdir(tree.path)):
             return
         root = os.open(tree.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             # By a link of their own, users could have any other empty directory given away.
             genuine = os.readlink(f"/proc/self/fd/{root}") == tree.path or who_changes(tree.path) is None
-            if genuine and set(os.listdir(root)) <= {_FSCK}:
+            is_empty = set(os.listdir(root)) <= {_FSCK}
+            if genuine and attributes is not None and (is_empty or with_files):
                 _adopt(root, tree.path, attributes)
+            if genuine and is_empty:
+                # If the cluster's root is empty too, the newer one wins, with all its attributes (decision 72).
+                os.utime(root, (0, 0))
         finally:
             os.close(root)
     except OSError as error:
         raise Failure(f"{tree.path}: {error.strerror}") from None
 
 
-def _adopt(root: int, path: str, attributes: RootAttributes | None) -> None:
-    if attributes is not None:
-        owner, before = _ids(attributes), os.fstat(root)
-        if (before.st_uid, before.st_gid, stat.S_IMODE(before.st_mode)) != (*owner, attributes.mode):
-            os.fchown(root, *owner)
-            os.fchmod(root, attributes.mode)
-            say(f"{path}: owner {attributes.user}:{attributes.group} and mode {attributes.mode:04o}, as in the cluster")
-    # If the cluster's root is empty too, the newer one wins, with all its attributes (decision 72).
-    os.utime(root, (0, 0))
+def _adopt(root: int, path: str, attributes: RootAttributes) -> None:
+    owner, before = owner_ids(attributes), os.fstat(root)
+    if (before.st_uid, before.st_gid, stat.S_IMODE(before.st_mode)) != (*owner, attributes.mode):
+        os.fchmod(root, before.st_mode & attributes.mode)  # the new group must not get the old one's rights meanwhile
+        os.fchown(root, *owner)
+        os.fchmod(root, attributes.mode)
+        say_changed(
+            f"{path}: owner {attributes.user}:{attributes.group} and mode {attributes.mode:04o}, as in the cluster"
+        )
 
 
-def _ids(attributes: RootAttributes) -> tuple[int, int]:
+def owner_ids(attributes: RootAttributes) -> tuple[int, int]:
+    """The ids of a root's user and group on this host. Raises Failure."""
     user, group = attributes.user, attributes.group
     with contextlib.suppress(KeyError, ValueError):
         uid = pwd.getpwnam(user).pw_uid if isinstance(user, str) else user

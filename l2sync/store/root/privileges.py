@@ -22,8 +22,8 @@ _OTHERS_WRITE = 0o022
 _OWN_FILE = "it is one of l2sync's own files on this host (allow_identity = true syncs these too)"
 _META = "unprivileged"
 _OPENED = (
-    "on another host, users other than root own this tree's root or may write to it: do the same here by hand "
-    "(chown, chmod) if that is intended, or set privileged = true (see l2sync.toml(5))"
+    "on another host, the root has owner {uid}:{gid} and mode {mode:04o}: do the same here by hand (chown, chmod), "
+    "or set privileged = true"
 )
 
 
@@ -56,6 +56,11 @@ def was_unprivileged(index: Path) -> bool:
         raise
 
 
+def record_unprivileged(index: Index) -> None:
+    """Record that a tree was once unprivileged. Raises sqlite3.Error."""
+    index.set_meta(_META, "1")
+
+
 class Privileges:
     """Decides for one tree. ``option``: the setting `privileged`; None: decided by who may write to the root.
 
@@ -63,7 +68,10 @@ class Privileges:
     another host could make it privileged by changing the root.
     """
 
-    def __init__(self, option: bool | None, index: Index, withheld: tuple[TreePath, ...] = ()) -> None:
+    def __init__(
+        self, option: bool | None, index: Index, withheld: tuple[TreePath, ...] = (), name: str = "NAME"
+    ) -> None:
+        self._command = f"l2sync config set tree.{name}.privileged true"
         self._index = index
         self.withheld = withheld
         """The agent's own files in the tree, which no other host may change."""
@@ -82,7 +90,7 @@ class Privileges:
         recorded = self.privileged is None and bool(self._index.meta(_META))
         self.privileged = privileged_by_default(recorded, os.fstat(beneath.fd))
         if not self.privileged and not recorded:
-            self._index.set_meta(_META, "1")
+            record_unprivileged(self._index)
 
     def refused(self, entries: Iterable[Entry], beneath: Beneath) -> dict[TreePath, str]:
         """The entries of other hosts that are refused here, with the reason. Raises OSError."""
@@ -106,9 +114,13 @@ class Privileges:
     def _why(self, entry: Entry, before: Entry | None, beneath: Beneath) -> str | None:
         if entry.deleted or self._option:
             return None
+        reason = self._objection(entry, before, beneath)
+        return reason and f"{reason}; on each host: {self._command}"
+
+    def _objection(self, entry: Entry, before: Entry | None, beneath: Beneath) -> str | None:
         lets_others_write = entry.uid != 0 or entry.mode & _OTHERS_WRITE
         if entry.path == ROOT and lets_others_write and only_root_writes(os.fstat(beneath.fd)):
-            return _OPENED
+            return _OPENED.format(uid=entry.uid, gid=entry.gid, mode=entry.mode)
         if self.privileged:
             return borrowed_group(entry, before)
         return refusal(entry, before, lambda key: self._keeps(entry.path, key, beneath))

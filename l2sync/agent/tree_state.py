@@ -1,0 +1,68 @@
+"""Retires the stored state of a removed tree, and makes that of an added one (decision 149).
+
+An index that outlives its tree is dangerous: if the tree came back, each file that is missing by then would count as
+deleted. No agent may have the tree open while these functions run.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from contextlib import closing, suppress
+from pathlib import Path
+
+from l2sync.store import Paused, index_place
+from l2sync.store.index.owner_switch import open_index
+from l2sync.store.root.marker import MARKER
+from l2sync.store.root.privileges import record_unprivileged, was_unprivileged
+from l2sync.store.root.root_guard import RootGuard
+
+from .config.file import Config, TreeSection
+
+_SUFFIXES = ("join", "atwork", "final", "locked")
+"""Of a tree's files beside its index."""
+
+
+def has_marker(root: str) -> bool:
+    """Whether an agent has synced this directory."""
+    return os.path.lexists(os.path.join(os.fsencode(root), MARKER))
+
+
+def retire_state(config: Config, tree: str) -> None:
+    """Move a tree's state to ``removed/NAME`` in the state directory, in place of an earlier one. Raises OSError."""
+    indexes, target = _indexes(config, tree), _retired(config, tree)
+    files = [Path(f"{index}{end}") for index in indexes for end in ("-wal", "-shm", "")]
+    files += [indexes[0].with_name(f"{tree}.{suffix}") for suffix in _SUFFIXES]
+    if files := [file for file in files if file.exists()]:
+        shutil.rmtree(target, ignore_errors=True)
+        target.mkdir(mode=0o700, parents=True)
+        for file in files:
+            file.rename(target / file.name)
+        directory = os.open(indexes[0].parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            os.fsync(directory)
+        finally:
+            os.close(directory)
+
+
+def reset_state(config: Config, tree: TreeSection) -> None:
+    """Have the agent take a tree as new, even if its name or its root was in use. Raises OSError, sqlite3.Error."""
+    retire_state(config, tree.name)
+    by_name = tree.owners == "name"
+    place = index_place(Path(config.node.state_dir), tree.name, by_name)
+    if not has_marker(tree.path) or not place.parent.is_dir():
+        return
+    with closing(open_index(place, by_name, None)) as index, closing(RootGuard(Path(tree.path), index)) as guard:
+        if any(was_unprivileged(_retired(config, tree.name) / old.name) for old in _indexes(config, tree.name)):
+            record_unprivileged(index)
+        # With the marker of another index, the tree would count as one that has lost its state, and not join.
+        with suppress(Paused):  # the agent finds the same, and reports it
+            guard.accept()
+
+
+def _indexes(config: Config, tree: str) -> list[Path]:
+    return [index_place(Path(config.node.state_dir), tree, by_name) for by_name in (False, True)]
+
+
+def _retired(config: Config, tree: str) -> Path:
+    return Path(config.node.state_dir, "removed", tree)

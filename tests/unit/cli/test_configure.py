@@ -1,0 +1,178 @@
+"""`l2sync config` and `l2sync tree` on a host whose agent is stopped: what they write, and what they refuse."""
+
+from __future__ import annotations
+
+import json
+import time
+from pathlib import Path
+
+import pytest
+
+from l2sync.agent.config.file import load_config
+from l2sync.agent.host.attendance import HEARD
+from l2sync.agent.host.join_marks import is_joining
+from l2sync.agent.host.key_file import write_key
+from l2sync.cli.main import run
+
+TEXT = """\
+# our cluster
+[cluster]
+name = "web"
+key_file = "{place}/key"
+interface = []
+segment = "rack"
+min_nodes = 1  # at least
+
+[node]
+state_dir = "{place}/state"
+control_socket = "/nonexistent/l2sync.sock"
+
+[[tree]]
+name = "www"
+path = "{place}/www"
+
+[[hook]]
+tree = "a.b"
+run = [
+    "true",
+]
+
+[[tree]]
+name = "a.b"
+path = "{place}/ab"
+
+[[queue.feed]]
+queue = "events"
+tree = "a.b"
+"""
+
+
+class Host:
+    """A configuration as Windows saves it, and commands on it."""
+
+    def __init__(self, place: Path, capsys: pytest.CaptureFixture[str]) -> None:
+        self.place, self.file, self._capsys = place, place / "l2sync.toml", capsys
+        self.file.write_text(TEXT.format(place=place), "utf-8-sig", newline="\r\n")
+        self.file.chmod(0o640)
+        self.original = self.file.read_bytes()
+        write_key(place / "key")
+        for name in ("www", "ab", "state/trees"):
+            (place / name).mkdir(parents=True)
+        (place / "state/trees/www.db").touch()
+        (place / "link").symlink_to("www")
+
+    def __call__(self, *words: str, code: int = 0) -> str:
+        found = run([*(word.replace("@", str(self.place)) for word in words), "--config", str(self.file)])
+        out, err = self._capsys.readouterr()
+        assert found == code, out + err
+        return err if code else out
+
+
+@pytest.fixture
+def host(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Host:
+    return Host(tmp_path, capsys)
+
+
+@pytest.mark.parametrize(
+    ("key", "words", "value"),
+    [
+        ("cluster.max_rate", ["200Mbit"], "200Mbit"),
+        ("node.name", ["123"], "123"),
+        ("cluster.remote_wait_s", ["0.5"], 0.5),
+        ("tree.a.b.privileged", ["Yes"], True),
+        ("tree.www.rescan_s", ["2h"], "2h"),
+        ("tree.www.ignore", ["*.swp", "cache/"], ["*.swp", "cache/"]),
+        ("tree.www.ignore", ["[ab]*.o"], ["[ab]*.o"]),
+        ("tree.www.ignore", ['["a", "b"]'], ["a", "b"]),
+        ("tree.www.ignore", ["[]"], []),
+        ("gate.members", ['{"web1": "http://10.0.0.1:10000"}'], {"web1": "http://10.0.0.1:10000"}),
+    ],
+)
+def test_a_value_is_set_read_repeated_and_unset(host: Host, key: str, words: list[str], value: object) -> None:
+    default = host("config", "get", key, "--json")
+    host("config", "set", key, *words)
+    assert json.loads(host("config", "get", key, "--json")) == value
+    assert host("config", "set", key, *words).startswith("nothing changed")
+    host("config", "unset", key)
+    assert host("config", "get", key, "--json") == default
+    assert host.file.read_bytes().startswith(host.original) and host.file.stat().st_mode & 0o777 == 0o640
+
+
+def test_only_the_value_changes(host: Host) -> None:
+    assert json.loads(host("config", "set", "cluster.min_nodes", "3", "--dry-run", "--json"))["old"] == 1
+    assert host.file.read_bytes() == host.original
+    host("config", "set", "cluster.min_nodes", "3")
+    assert host.file.read_bytes() == host.original.replace(b"= 1  #", b"= 3  #")
+    assert {"cluster.min_nodes = 3", "tree.www.settle_ms = 50"} <= set(host("config", "get").splitlines())
+
+
+def test_a_fault_in_the_file_can_be_repaired(host: Host) -> None:
+    host.file.write_bytes(host.original.replace(b"[node]", b"[node]\r\nnmae = 1"))
+    host("config", "unset", "node.nmae")
+    assert host.file.read_bytes() == host.original
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "text"),
+    [
+        ("config set max_rate 1Gbit", 64, "did you mean cluster.max_rate or overlay.max_rate?"),
+        ("config set tree.ww.ignore x", 64, "tree.www.ignore"),
+        ("config set cluster.max_rate fast", 78, "200Mbit"),
+        ("config set cluster.min_nodes true", 78, "expected int"),
+        ("config set cluster.min_nodes 1 2", 78, "expected int"),
+        ("config set cluster.min_nodes 2020-01-01", 78, "expected int"),
+        ("config set cluster.expect [a,b]", 64, "separate arguments"),
+        ("config set cluster.interface nosuch0", 78, "no interface nosuch0"),
+        ("config set cluster.key_file @/none", 78, "none"),
+        ("config set node.name \udcff", 64, "UTF-8"),
+        ("config set node.state_dir @/other", 1, "identity"),
+        ("config set gate.listen nowhere:x", 78, "gate.listen"),
+        ("config set tree.www.name w", 64, "l2sync tree add"),
+        ("config unset cluster.name", 78, "it is missing"),
+        ("tree add a/b @/new", 78, "not a valid tree name"),
+        ("tree add new @/www/new", 78, "overlaps"),
+        ("tree add new @/link/new", 78, "overlaps"),
+        ("tree add new @/state/new", 78, "overlaps"),
+        ("tree add new @/key", 64, "is a file"),
+        ("tree add new @/key/new", 78, "Not a directory"),
+        ("tree add new @/new --set direction", 64, "KEY=VALUE"),
+        ("tree add new @/new --set direction=up", 78, "receive"),
+        ("tree add new @/new --exclude [", 78, "pattern"),
+        ("tree add www @/new", 1, "l2sync tree remove www"),
+        ("tree add www @/www --privileged", 1, "l2sync config set tree.www.privileged true"),
+        ("tree remove a.b", 1, 'the hook "a.b: true"'),
+    ],
+)
+def test_bad_arguments_change_nothing(host: Host, line: str, code: int, text: str) -> None:
+    assert text in host(*line.split(), code=code)
+    assert host.file.read_bytes() == host.original and not list(host.place.rglob("new"))
+
+
+def test_another_path_must_be_the_moved_tree(host: Host) -> None:
+    (host.place / "moved/.l2sync").mkdir(parents=True)
+    assert "not the directory that was synced" in host("config", "set", "tree.www.path", "@/moved", code=1)
+    (host.place / "moved/.l2sync/id").touch()
+    host("config", "set", "tree.www.path", "@/moved")
+
+
+@pytest.mark.parametrize("has_met_others", [False, True])
+def test_a_new_tree_has_safe_values_and_joins_unless_it_is_the_first(host: Host, has_met_others: bool) -> None:
+    HEARD.save(host.place / "state", {"web9": int(time.time())} if has_met_others else {})
+    line = ("tree", "add", "new", "@/deep/new/", "--exclude", "media/")
+    host(*line)
+    tree = load_config(host.file).trees[-1]
+    assert (tree.conflicts, tree.keep_versions_days, tree.exclude) == ("aside", 7, ("media/",))
+    assert Path(tree.path).is_dir() and host.file.read_bytes().startswith(host.original)
+    assert is_joining(host.file, host.place / "state", "new") == has_met_others
+    assert host(*line).startswith("nothing changed")
+
+
+def test_a_tree_goes_with_its_hooks_feeds_and_index_but_the_last_one_stays(host: Host) -> None:
+    (host.place / "state/trees/a.b.db").touch()
+    host("tree", "remove", "a.b", "--force")
+    config = load_config(host.file)
+    assert ([tree.name for tree in config.trees], config.hooks, config.feeds) == (["www"], (), ())
+    assert host.file.read_bytes().replace(b"# removed: ", b"") == host.original
+    assert [path.name for path in (host.place / "state/trees").glob("*.db")] == ["www.db"]
+    assert host("tree", "remove", "a.b").startswith("nothing changed")
+    assert "last tree" in host("tree", "remove", "www", "--force", code=1)
