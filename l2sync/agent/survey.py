@@ -5,7 +5,8 @@ from __future__ import annotations
 import secrets
 import select
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import closing
 from pathlib import Path
 
 import trio
@@ -58,6 +59,19 @@ def visit(config: Config, tree: str, options: TreeOption) -> SurveyClient:
         raise CannotSurvey(str(error)) from None
     finally:
         link.close()
+
+
+def answering_hosts(interface: str, ethertype: int, cluster: str, keys: Mapping[int, bytes], node: str) -> set[str]:
+    """The other hosts that answer ``node`` on an Ethernet interface, under the cluster's key; empty if it is down."""
+    ring = Keyring(cluster, keys, next(iter(keys)), fresh)
+    try:
+        with closing(open_link([interface], ethertype, ring, unhurried=b"")) as link:
+            # Hosts also answer for a tree that they lack.
+            visitor = SurveyClient(node, cluster, "", ring, secrets.randbits(64), secrets.token_bytes(8), link.mtu)
+            _run(visitor, link, lambda: visitor.called)
+    except (LinkDown, OSError):
+        return set()
+    return {host.name for host in visitor.hosts} - {node}
 
 
 def _run(visitor: SurveyClient, link: SocketLink, until: Callable[[], bool]) -> None:

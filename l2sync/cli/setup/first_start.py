@@ -15,6 +15,7 @@ from l2sync.agent.host.key_steps import check_of
 from l2sync.agent.preview import CannotPreview, Preview, has_index, preview
 from l2sync.base.peer_address import parse_peer
 from l2sync.cli.base.agent_status import ask_status
+from l2sync.cli.base.changes import say_changed
 from l2sync.cli.base.connection import agent
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say
@@ -47,6 +48,11 @@ def require_service() -> None:
         raise Failure(f"{UNIT} is not installed; run l2sync service install, {_REPEAT}")
 
 
+def is_service_active() -> bool:
+    """Whether systemd runs the agent."""
+    return unit_properties(UNIT, "ActiveState").get("ActiveState") in ("active", "reloading")
+
+
 def require_previewable(config: Config, keys: Iterable[bytes]) -> None:
     """Check that no agent of another cluster runs on files, whose merge it would keep from view. Raises Failure."""
     running = {check for _, check in running_keys(config)}
@@ -61,7 +67,7 @@ def confirm_merge(config: Config, invited: bool, new_key: bool, ask: bool, timeo
     """Show the preview of each new tree that has files, and ask whether to go on. Raises Failure."""
     # Without a configuration or a key, an index is left from an earlier set-up, perhaps in another cluster.
     anew = new_key or not os.path.exists(config.file)
-    anew = anew and unit_properties(UNIT, "ActiveState").get("ActiveState") != "active"
+    anew = anew and not is_service_active()
     shown = False
     for tree in config.trees:
         is_new = anew or not has_index(config, tree)
@@ -93,12 +99,14 @@ def _preview(config: Config, tree: TreeSection, invited: bool, timeout_s: float)
 
 def start_service(restart: bool) -> None:
     """Enable and start the agent. ``restart``: whether one that runs has an outdated configuration. Raises Failure."""
+    if not restart and is_service_active() and unit_properties(UNIT, "UnitFileState") == {"UnitFileState": "enabled"}:
+        return
     systemctl("enable", "--", UNIT)
     try:
         systemctl("restart" if restart else "start", "--", UNIT)
     except Failure as error:
         raise Failure([*error.message.split("\n"), f"Remove the cause (journalctl -u l2sync), {_REPEAT}."]) from None
-    say(f"enabled and started {UNIT}")
+    say_changed(f"enabled and started {UNIT}")
 
 
 def wait_for_result(ask: Callable[[], Status], peers_s: float, timeout_s: float, settle_s: float = SETTLE_S) -> Status:
@@ -167,6 +175,7 @@ def _checklist(config: Config) -> list[str]:
     if not cluster.uses_udp:
         return [
             f"Does l2sync run on the inviting host, and is {' or '.join(cluster.interfaces)} on its Ethernet segment?",
+            "Repeated without --interface, this command tries all interfaces.",
             f"Routers and most cloud networks pass no raw frames. To use UDP, run this on that host, {_REPEAT}:",
             f"    {SWITCH_TO_UDP}",
         ]

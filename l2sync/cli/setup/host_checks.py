@@ -99,6 +99,14 @@ def likely_interfaces() -> list[str]:
     return sorted(names - {OVS_DATAPATH})
 
 
+def usable_interfaces() -> list[str]:
+    """All that could lead to other hosts now, also VLANs and overlays; the likely ones first."""
+    likely = likely_interfaces()
+    found = [one.name for one in _read_ethernet_interfaces() if one.up and receiving_interface(one) is one]
+    others = [name for name in found if name not in likely and not name.startswith(LOCAL_INTERFACES)]
+    return [name for name in likely if name in found] + others
+
+
 def _read_ethernet_interfaces() -> list[Interface]:
     return [one for one in map(read_interface, interface_names()) if one is not None and one.ethernet]
 
@@ -198,7 +206,8 @@ def _owner_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault
             typed = quote(str(root))
             remedy = f"chown root: {typed} && chmod go-w {typed}, and give the user a directory below it"
             if tree.privileged is None:
-                remedy += "; to take files of root from other hosts, also set privileged = true for the tree"
+                command = f"l2sync config set tree.{tree.name}.privileged true"
+                remedy += f"; to take files of root from other hosts, also run {command}"
         else:
             what = f"{who} can rename entries of {place}, and so replace {root}; the tree is paused if that happens"
             remedy = "move the tree to a place where only root can write to the directories above it"

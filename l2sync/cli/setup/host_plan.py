@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import grp
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import click
 
-from l2sync.agent.config.file import DEFAULT_ETHERTYPE, Config
+from l2sync.agent.config.file import DEFAULT_ETHERTYPE
 from l2sync.agent.config.template import Value, configuration_text
 
 from .invitation import Invitation
@@ -32,7 +32,9 @@ class HostPlan:
     privileged: bool
     invitation: Invitation | None
     udp_keys: Mapping[str, Value]
-    """Empty for raw Ethernet. They are no `differences`, since `init` changes them in an existing file."""
+    """Empty for raw Ethernet."""
+    typed_trees: frozenset[str]
+    """The trees that --tree names. The others are the invitation's."""
 
     def text(self) -> str:
         """The configuration file, once all required values are there."""
@@ -56,21 +58,6 @@ class HostPlan:
             settings=settings,
             tree_settings=tree_settings,
         )
-
-    def differences(self, config: Config) -> Iterator[str]:
-        """The keys in which a configuration differs from the values that were given."""
-        pairs = {
-            "cluster.name": (self.cluster, config.cluster.name),
-            "cluster.key_file": (self.key_file, Path(config.cluster.key_file)),
-            "cluster.interface": (tuple(self.interfaces), config.cluster.interfaces),
-            "cluster.ethertype": (self.invitation and self.invitation.ethertype, config.cluster.ethertype),
-            "node.name": (self.node, config.node.name),
-            "the trees": (sorted(self.trees), sorted((tree.name, tree.path) for tree in config.trees)),
-        }
-        yield from (key for key, (given, found) in pairs.items() if given and given != found)
-        for tree in config.trees:
-            wanted = self._tree_settings(tree.name)
-            yield from (f"{key} of {tree.name}" for key, value in wanted.items() if getattr(tree, key) != value)
 
     def _tree_settings(self, name: str) -> dict[str, Value]:
         invited = [tree for tree in self.invitation.trees if tree.name == name] if self.invitation else []

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import os
+import socket
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
-from dataclasses import replace
+from contextlib import nullcontext
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import click
@@ -16,28 +17,34 @@ import msgspec
 from l2sync.agent.config.ambiguities import ambiguities
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_KEY_FILE
 from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.file import ClusterSection, Config, load_config, parse_config
+from l2sync.agent.config.file import ClusterSection, Config, TreeSection, load_config, parse_config
 from l2sync.agent.config.home_paths import expand_home
 from l2sync.agent.config.host_identity import identity_faults
-from l2sync.agent.host.join_marks import clear_invited, mark_invited
+from l2sync.agent.config.root_attributes import root_attributes
+from l2sync.agent.host.join_marks import clear_invited, is_joining, join_file, mark_invited
 from l2sync.agent.host.key_file import read_keys, write_key
-from l2sync.agent.host.node_ids import NODES
+from l2sync.agent.host.key_steps import load_steps
 from l2sync.agent.host.passed_socket import APPLY_COMMAND
 from l2sync.agent.preview import has_index
 from l2sync.base.peer_address import DEFAULT_UDP_PORT
+from l2sync.cli.base.changes import note_change, say_changed, say_if_unchanged
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import printable, say
 from l2sync.cli.base.parameters import FILE, Duration, HomePath
+from l2sync.cli.base.systemctl import unit_properties
 from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.system.replace_file import replace_file
 
 from .check import checked_config
-from .config_edit import Changes, assignment, edit_file
-from .first_start import confirm_merge, report, require_previewable, require_service, start_service
+from .config_edit import Changes, assignment, edit_file, read_editable, with_value
+from .corrected_state import corrected_state
+from .corrections import correct, has_company
+from .first_start import UNIT, confirm_merge, report, require_previewable, require_service, start_service
 from .harden import DROP_IN, drop_in, write_drop_in
 from .host_addresses import udp_interfaces
 from .host_checks import ethernet_interfaces, has_interface, likely_interfaces
 from .host_plan import HostPlan, invited_trees
+from .interface_search import find_interface
 from .invitation import END, Invitation, InvitationError, parse_invitation
 from .invite import running_status
 from .next_steps import on_other_hosts, to_join_instead, what_next
@@ -125,11 +132,13 @@ def init(
 
     On a terminal, the command asks for missing options. Without --start, it lists the next steps.
     \f
-    Without a terminal, it chooses the interface if there is only one. It never replaces a key, and refuses an existing
-    configuration. With --start or --invite, it keeps one that agrees with the options, so the command can be repeated
-    after a failure. Repeated with --privileged, it adds that setting to a file that nobody has edited.
+    With --invite, it takes the Ethernet interface on which the cluster answers; otherwise the only one, or it asks.
 
-    --peer and --port imply --udp. With --start or --invite, all three also change an existing configuration, as does an
+    The same line again changes nothing. A corrected line sets the keys that it names, and leaves the rest of the file
+    alone. Once the host has met another one or has a quorum, a line can only add --privileged or --allow-identity, or
+    change the interface while no other host is online. It never replaces a key, and adds no tree: see `l2sync tree`.
+
+    --peer and --port imply --udp. All three also change an existing configuration, as does an
     invitation while no other host is online. Invitations pass the peers on, so a first host behind NAT gives its own
     public address as --peer. If several interfaces could lead to the other hosts, multicast needs --interface.
 
@@ -148,6 +157,7 @@ def init(
     for interface in interfaces:
         _existing(interface)
     named = [_split_tree(tree) for tree in trees]
+    typed = frozenset(name for name, _ in named)
     invitation = None if invite is None else _read_invitation(invite)
     if invitation is not None:
         if cluster not in (None, invitation.cluster):
@@ -156,65 +166,51 @@ def init(
     if start:
         require_service()
     key_file = key_file and key_file.absolute()
-    plan = HostPlan(key_file, cluster, interfaces, node, named, allow_identity, privileged, invitation, {})
+    plan = HostPlan(key_file, cluster, interfaces, node, named, allow_identity, privileged, invitation, {}, typed)
     network = udp_plan(udp, peers, port, invitation)
-    if os.path.lexists(config):
-        parsed, text = _reconcile(config, plan, repeatable=start or invitation is not None)
-        parsed, edits = _reconcile_udp(parsed, network)
-    else:
-        text = _completed(plan, network.applied_to(NEW_CLUSTER)).text()
-        parsed, edits = _judged(text, config, harden), {}
-    _set_up(parsed, text, edits, invitation, harden=harden, start=start, ask=not yes, timeout_s=timeout)
+    setup = _repeated_setup(config, plan, network) if os.path.lexists(config) else _new_setup(config, plan, network)
+    if harden:
+        drop_in(setup.config)  # raises Failure for a path that systemd does not support
+    _set_up(setup, invitation, harden=harden, start=start, ask=not yes, timeout_s=timeout)
+    say_if_unchanged("this host is set up")
+
+
+@dataclass(frozen=True, slots=True)
+class _Setup:
+    """The configuration to put in force: a new file with this ``text``, or these ``edits`` to the existing one."""
+
+    config: Config
+    text: str | None
+    edits: Changes
+    corrects: Config | None = None
+    """The configuration so far, if this corrects a host that has met nobody."""
 
 
 def _set_up(
-    config: Config,
-    text: str | None,
-    edits: Changes,
-    invitation: Invitation | None,
-    *,
-    harden: bool,
-    start: bool,
-    ask: bool,
-    timeout_s: float,
+    setup: _Setup, invitation: Invitation | None, *, harden: bool, start: bool, ask: bool, timeout_s: float
 ) -> None:
-    """Change the host. ``text``: of the configuration, unless the file stays. ``edits``: to it. Raises Failure."""
-    key_file, invited = Path(config.cluster.key_file), invitation is not None
-    # A new key would cut off a configured host whose key is lost. The check says what to do instead.
-    wrote_key = (text is not None or invited) and _provide_key(key_file, invitation)
+    """Change the host. Raises Failure."""
+    config, invited = setup.config, invitation is not None
+    wrote_key = _write_files(setup, invitation, start=start, ask=ask, timeout_s=timeout_s)
     new_cluster = wrote_key and not invited
-    try:
-        if start and invitation is not None:
-            require_previewable(config, invitation.keys.values())
-        if start and not new_cluster:
-            confirm_merge(config, invited, wrote_key, ask, timeout_s)
-        _mark_joining(config, invited, wrote_key)
-        _write_config(config, text, edits)
-    except BaseException:
-        if wrote_key:
-            key_file.unlink()
-        raise
-    what = "a new key" if new_cluster else "the cluster's key"
-    say(f"wrote {key_file}, {what}" if wrote_key else f"kept the key in {key_file}")
-    if harden:
-        write_drop_in(config)
-        say(f"wrote {DROP_IN}")
-    roots = {tree.name: tree.root for tree in invitation.trees} if invitation else {}
-    for tree in config.trees:
-        # If a tree that was synced is missing, its disk is probably not mounted.
-        if (start or invited) and not has_index(config, tree):
-            prepare_root(tree, roots.get(tree.name), joining=not new_cluster)
+    # A hardened service could not write to a corrected path.
+    harden = harden or (setup.corrects is not None and is_for_service(config) and DROP_IN.exists())
+    if hardened := harden and write_drop_in(config):
+        say_changed(f"wrote {DROP_IN}")
+    if start or invited:
+        _prepare_roots(config, invitation, new_cluster)
     if not start:
         prepare_socket(config)
         _warn(config)
-        if edits and running_status(config) is not None:
-            say(f"The agent runs. To apply the change: {APPLY_COMMAND if is_for_service(config) else 'l2sync reload'}")
-        else:
+        if setup.text is not None or running_status(config) is None:
             say(what_next(config, first=new_cluster, invited=invited))
+        elif setup.edits or wrote_key:
+            say(f"The agent runs. To apply the change: {APPLY_COMMAND if is_for_service(config) else 'l2sync reload'}")
         return
     checked_config(Path(config.file), with_socket_unit=False)
     apply_socket(config.cluster)
-    start_service(restart=text is not None or bool(edits) or wrote_key or harden)
+    is_stale = harden and unit_properties(UNIT, "NeedDaemonReload") == {"NeedDaemonReload": "yes"}
+    start_service(restart=setup.text is not None or bool(setup.edits) or wrote_key or hardened or is_stale)
     status = report(config, invited, new_cluster, timeout_s)
     if not status.attendance.here:
         say(on_other_hosts(config))
@@ -222,10 +218,45 @@ def _set_up(
             say(to_join_instead(config))
 
 
-def _mark_joining(config: Config, invited: bool, wrote_key: bool) -> None:
+def _write_files(setup: _Setup, invitation: Invitation | None, *, start: bool, ask: bool, timeout_s: float) -> bool:
+    """Write key and configuration, or neither if the merge is declined. Returns whether the key file is new."""
+    config, key_file, invited = setup.config, Path(setup.config.cluster.key_file), invitation is not None
+    # A new key would cut off a configured host whose key is lost. The error says what to do instead.
+    wrote_key = _provide_key(config, invitation, may_write=setup.text is not None or invited)
+    anew = wrote_key or (invited and setup.corrects is not None)
+    try:
+        with corrected_state(setup.corrects, config, stop_service=start) if setup.corrects else nullcontext():
+            if start and invitation is not None:
+                require_previewable(config, invitation.keys.values())
+            if start and (invited or not wrote_key):
+                confirm_merge(config, invited, anew, ask, timeout_s)
+            _mark_joining(config, invited, anew)
+            _write_config(config, setup.text, setup.edits)
+    except BaseException:
+        if wrote_key:
+            key_file.unlink()
+        raise
+    if wrote_key:
+        say_changed(f"wrote {key_file}, " + ("the cluster's key" if invited else "a new key"))
+    else:
+        say(f"kept the key in {key_file}")
+    return wrote_key
+
+
+def _prepare_roots(config: Config, invitation: Invitation | None, new_cluster: bool) -> None:
+    roots = {tree.name: tree.root for tree in invitation.trees} if invitation else {}
+    for tree in config.trees:
+        if not has_index(config, tree):  # if a tree that was synced is missing, its disk is probably not mounted
+            before = root_attributes(tree)
+            prepare_root(tree, roots.get(tree.name), joining=not new_cluster)
+            if root_attributes(tree) != before:
+                note_change()
+
+
+def _mark_joining(config: Config, invited: bool, anew: bool) -> None:
     """Have an invited host's new trees wait for their first merge. Call it before the file is written. Raises Failure.
 
-    With a new key or configuration all trees are new: an index may be that of another cluster.
+    With a new configuration, or ``anew``, all trees are new: an index may be that of another cluster.
     """
     file = Path(config.file)
     is_new = not os.path.lexists(file)
@@ -234,10 +265,19 @@ def _mark_joining(config: Config, invited: bool, wrote_key: bool) -> None:
             if is_new:
                 clear_invited(file)
             if invited:
-                anew = is_new or wrote_key
-                mark_invited(file, [tree.name for tree in config.trees if anew or not has_index(config, tree)])
+                mark_invited(file, [tree.name for tree in config.trees if is_new or anew or _needs_mark(config, tree)])
     except ConfigError as error:
         raise Failure(error.lines, Code.CONFIG) from None
+
+
+def _needs_mark(config: Config, tree: TreeSection) -> bool:
+    """Whether a tree is new, and has no mark that the agent has yet to see."""
+    state_dir = Path(config.node.state_dir)
+    if has_index(config, tree):
+        return False
+    return os.path.exists(state_dir / join_file(tree.name).name) or not is_joining(
+        Path(config.file), state_dir, tree.name
+    )
 
 
 def _read_invitation(source: str) -> Invitation:
@@ -272,40 +312,64 @@ def _completed(plan: HostPlan, network: ClusterSection) -> HostPlan:
         plan,
         key_file=plan.key_file or Path(DEFAULT_KEY_FILE),
         cluster=plan.cluster or _ask("--cluster", "Name of the cluster, the same on all hosts", "cluster"),
-        interfaces=plan.interfaces or _choose_interfaces(network, piped=plan.invitation is not None),
+        interfaces=plan.interfaces or _choose_interfaces(plan, network),
         trees=plan.trees or [_ask_tree()],
         udp_keys=changed_keys(NEW_CLUSTER, network),
     )
 
 
-def _choose_interfaces(network: ClusterSection, piped: bool) -> list[str]:
-    return [_ask_interface(piped)] if "ethernet" in network.transports else udp_interfaces(network.peers)
+def _choose_interfaces(plan: HostPlan, network: ClusterSection) -> list[str]:
+    if "ethernet" not in network.transports:
+        return udp_interfaces(network.peers)
+    if plan.invitation is None:
+        return [_ask_interface(piped=False)]
+    likely = likely_interfaces()
+    found = find_interface(
+        plan.invitation, plan.node or socket.gethostname(), assumed=likely if len(likely) == 1 else ()
+    )
+    return [found or _ask_interface(piped=True)]
 
 
-def _reconcile(file: Path, plan: HostPlan, repeatable: bool) -> tuple[Config, str | None]:
-    """Compare an existing configuration with the plan. Returns it, and its new text if any. Raises Failure."""
-    refusal = f"{file} exists already: edit it, or choose another file with --config"
-    if not repeatable:
-        raise Failure(refusal)
+def _new_setup(file: Path, plan: HostPlan, network: UdpPlan) -> _Setup:
+    text = _completed(plan, network.applied_to(NEW_CLUSTER)).text()
+    return _Setup(_judged(text, file), text, {})
+
+
+def _repeated_setup(file: Path, plan: HostPlan, network: UdpPlan) -> _Setup:
+    """Compare an existing configuration with the plan. Raises Failure."""
     try:
-        config = load_config(file)
+        old = load_config(file)
     except ConfigError as error:
-        raise Failure([refusal, *error.lines]) from None
-    if not (differences := list(plan.differences(config))):
-        return config, None
-    if plan.privileged and plan.cluster and plan.trees:
-        plan = replace(plan, key_file=plan.key_file or Path(config.cluster.key_file))
-        plan = replace(plan, interfaces=plan.interfaces or config.cluster.interfaces)
-        plan = replace(plan, udp_keys=changed_keys(NEW_CLUSTER, config.cluster))
-        if file.read_text(errors="replace") == replace(plan, privileged=False).text():
-            return parse_config(plan.text(), str(file)), plan.text()
-    raise Failure([refusal, f"It differs in: {', '.join(differences)}"])
+        raise Failure([f"{file} exists already: edit it, or choose another file with --config", *error.lines]) from None
+    config, udp_edits = _reconcile_udp(old, network)
+    present = config.cluster.ethernet_interfaces
+    if plan.invitation is not None and present and not plan.interfaces and not has_company(old):
+        found = find_interface(plan.invitation, old.node.name, assumed=present)
+        plan = plan if found is None or found in present else replace(plan, interfaces=[found])
+    correction = correct(config, plan)
+    edits = {**udp_edits, **correction.edits}
+    if correction.edits:
+        _judged(_edited(file, edits), file)
+    for note in correction.notes:
+        say(note)
+    return _Setup(correction.config, None, edits, old if correction.starts_anew else None)
+
+
+def _edited(file: Path, edits: Changes) -> str:
+    """The text that the file would have. Raises Failure."""
+    try:
+        text = read_editable(file)
+        for key, value in edits.items():
+            text = with_value(text, key, value, str(file))
+    except ConfigError as error:
+        raise Failure(error.lines, Code.CONFIG) from None
+    return text
 
 
 def _reconcile_udp(config: Config, plan: UdpPlan) -> tuple[Config, Changes]:
     """Apply the UDP settings to an existing configuration. Returns it, and the edits of its file. Raises Failure."""
     old, new = config.cluster, plan.applied_to(config.cluster)
-    if new != old and _has_company(config):
+    if new != old and has_company(config):
         invited = plan.invited if old.uses_udp else None  # it has joined already, and needs no further peers
         new = replace(plan, invited=invited and msgspec.structs.replace(invited, peers=())).applied_to(old)
         if new.transports != old.transports:
@@ -319,24 +383,13 @@ def _reconcile_udp(config: Config, plan: UdpPlan) -> tuple[Config, Changes]:
     return msgspec.structs.replace(config, cluster=new), edits
 
 
-def _has_company(config: Config) -> bool:
-    """Whether other hosts are online, or if no agent answers, whether it has ever met one."""
-    if (status := running_status(config)) is not None:
-        return bool(status.attendance.here)
-    with suppress(OSError, ValueError):
-        return any(name != config.node.name for name in NODES.load(Path(config.node.state_dir)) or ())
-    return False
-
-
-def _judged(text: str, file: Path, harden: bool) -> Config:
+def _judged(text: str, file: Path) -> Config:
     """Check the text of the new configuration before it is written. Raises Failure."""
     try:
         text.encode()
         parsed = parse_config(text, str(file))
         if faults := [fault for fault in identity_faults(parsed) if fault.fatal]:
             raise ConfigError(faults)
-        if harden:
-            drop_in(parsed)  # raises Failure for a path that systemd does not support
     except UnicodeEncodeError:
         raise Failure("a name is not UTF-8 text, which the configuration requires", Code.CONFIG) from None
     except ConfigError as error:
@@ -351,14 +404,17 @@ def _warn(config: Config) -> None:
         say(f"warning: {reason}; {remedy} in {config.file}", err=True)
 
 
-def _provide_key(file: Path, invitation: Invitation | None) -> bool:
+def _provide_key(config: Config, invitation: Invitation | None, may_write: bool) -> bool:
     """Write the invitation's keys, or a new one, if there is no key file. Returns whether it did. Raises Failure."""
-    if not os.path.lexists(file):
+    file = Path(config.cluster.key_file)
+    if may_write and not os.path.lexists(file):
         with _writing(file):
             write_key(file, invitation.keys if invitation else None)
         return True
     try:
         keys = read_keys(file)
+        if invitation is not None and keys != invitation.keys:  # a rotation by the quorum leaves the file as it is
+            keys = load_steps(Path(config.node.state_dir)).apply(keys)
     except ConfigError as error:
         raise Failure(error.lines, Code.CONFIG) from None
     if invitation is not None and keys != invitation.keys:
@@ -375,7 +431,7 @@ def _write_config(config: Config, text: str | None, edits: Changes) -> None:
     if text is not None:
         with _writing(file):
             replace_file(file, text.encode(), CONFIG_MODE)
-        say(f"wrote {file} for {_links(config.cluster)}")
+        say_changed(f"wrote {file} for {_links(config.cluster)}")
     elif not edits:
         say(f"kept {file}")
     if edits:
@@ -383,7 +439,7 @@ def _write_config(config: Config, text: str | None, edits: Changes) -> None:
             edit_file(file, edits, lambda edited: parse_config(edited, config.file))
         except ConfigError as error:
             raise Failure(error.lines, Code.CONFIG) from None
-        say([f"set {assignment(key, value)} in {file}" for key, value in edits.items()])
+        say_changed([f"set {assignment(key, value)} in {file}" for key, value in edits.items()])
 
 
 def _links(cluster: ClusterSection) -> str:

@@ -19,6 +19,7 @@ from l2sync.agent.config.template import Value
 from l2sync.base.peer_address import parse_peer
 from l2sync.base.text import decode_text, plain_spaces
 from l2sync.frames import KEY_SIZE
+from l2sync.schema.trees import RootAttributes
 
 BEGIN = "-----BEGIN L2SYNC INVITATION-----"
 END = "-----END L2SYNC INVITATION-----"
@@ -26,7 +27,6 @@ _WIDTH = 64
 _CRC_SIZE = 4
 _AGAIN = "get a new one with l2sync invite, and pass all of it"
 
-_Id = Annotated[int, msgspec.Meta(ge=0, lt=2**32 - 1)]
 _KeyId = Annotated[int, msgspec.Meta(ge=0, le=255)]
 _Key = Annotated[bytes, msgspec.Meta(min_length=KEY_SIZE, max_length=KEY_SIZE)]
 
@@ -53,14 +53,6 @@ class SharedSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         defaults = msgspec.structs.asdict(SharedSettings())
         values = msgspec.structs.asdict(self)
         return {key: value for key, value in values.items() if value != defaults[key] or key == "conflicts"}
-
-
-class RootAttributes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Owner and mode of a tree's root. An owner is a name if the tree has owners by name."""
-
-    user: _Id | str
-    group: _Id | str
-    mode: Annotated[int, msgspec.Meta(ge=0, le=0o7777)]
 
 
 class InvitedTree(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -15,6 +15,7 @@ import msgspec
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import MAX_PEERS, Config, TreeSection, load_config
+from l2sync.agent.config.root_attributes import root_attributes
 from l2sync.agent.host.key_file import read_keys
 from l2sync.agent.host.key_steps import check_of, load_steps
 from l2sync.agent.host.known_peers import KNOWN_PEERS
@@ -28,15 +29,13 @@ from l2sync.cli.base.parameters import FILE
 from l2sync.client.blocking import PROBE_S, Client
 from l2sync.client.errors import AgentError
 from l2sync.schema.status import Status
+from l2sync.schema.trees import GUARD_KEYS
 
 from .host_addresses import own_addresses
 from .invitation import Invitation, InvitedTree, InvitedUdp, SharedSettings, format_invitation
 from .next_steps import invitation_line
-from .tree_roots import root_attributes
 from .udp_plan import SWITCH_TO_UDP, PeerParameter
 
-_NOT_PASSED_ON = ("allow_identity", "privileged", "devices", "cross_mounts", "max_delete_percent")
-"""Settings that the new host may need too, but that give rights or lower a guard. Its administrator decides."""
 _MAX_FOUND = 8
 """Limits own addresses, and remembered ones, in an invitation: they stay in the new host's configuration."""
 
@@ -149,4 +148,4 @@ def _omitted(config: Config) -> Iterator[str]:
         yield "segment"
     for tree in config.trees:
         plain = TreeSection(tree.name, tree.path)
-        yield from (f"{key} ({tree.name})" for key in _NOT_PASSED_ON if getattr(tree, key) != getattr(plain, key))
+        yield from (f"{key} ({tree.name})" for key in GUARD_KEYS if getattr(tree, key) != getattr(plain, key))

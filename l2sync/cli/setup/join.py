@@ -72,7 +72,7 @@ def join(preview: bool, tree: str, config: Path, everything: bool, as_json: bool
     except CannotPreview as error:
         raise Failure(str(error)) from None
     if as_json:
-        say_json(msgspec.json.encode(_as_data(found)), indent=2)
+        say_json(msgspec.json.encode(preview_data(found)), indent=2)
     else:
         say(preview_lines(found, None if everything else _FEW))
         start = "l2sync init --start" if loaded.cluster.uses_udp else "systemctl enable --now l2sync"
@@ -185,7 +185,8 @@ def _notes(found: Preview) -> Iterator[str]:
     yield from _more(len(found.not_looked_at), _FEW)
 
 
-def _as_data(found: Preview) -> dict[str, object]:
+def preview_data(found: Preview) -> dict[str, object]:
+    """A preview for JSON."""
     data = {name: getattr(found, name) for name in found.__struct_fields__ if name != "tree"}
     for name in ("only_here", "only_there", "deleted_there", "going", "set_aside"):
         data[name] = [display_path(path) for path in data[name]]

@@ -18,19 +18,20 @@ from l2sync.agent.config.file import TreeSection, load_config
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.host.key_file import add_key, read_keys, write_key
 from l2sync.agent.host.key_steps import KEY_STEPS, KeySteps, check_of
+from l2sync.agent.host.node_ids import NODES
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.setup.first_start import require_previewable, require_service
 from l2sync.cli.setup.invitation import (
     Invitation,
     InvitationError,
     InvitedTree,
-    RootAttributes,
     SharedSettings,
     armor,
     format_invitation,
     parse_invitation,
 )
 from l2sync.schema.requests import success
+from l2sync.schema.trees import RootAttributes
 
 from .conftest import FakeAgent
 
@@ -213,18 +214,36 @@ def test_another_key_is_never_overwritten(join: Run, tmp_path: Path) -> None:
     assert (tmp_path / "etc/key").read_bytes() == before and os.listdir(tmp_path / "etc") == ["key"]
 
 
-def test_a_repeated_line_keeps_the_file_and_a_different_one_is_refused(join: Run, tmp_path: Path) -> None:
+def test_a_corrected_line_sets_its_keys_and_keeps_the_users_edits(join: Run, tmp_path: Path) -> None:
     text, file = invitation_to(tmp_path / "www"), tmp_path / "etc/c.toml"
     assert join(text)[0] == 0
-    file.write_text(edited := file.read_text() + "settle_ms = 0\n")
-    assert join(text)[0] == 0
-    for more, key in ((["--tree", "invited=/other"], "the trees"), (["--privileged"], "privileged of invited")):
-        status, _, err = join(text, *more)
-        assert status == 1 and "exists already" in err and f"It differs in: {key}" in err
-    assert file.read_text() == edited
+    edited = (file.read_text() + 'ignore = ["*.swp"]  # mine\n').replace("\n", "\r\n").encode("utf-8-sig")
+    file.write_bytes(edited)
+    assert "nothing changed" in join(text)[1]
+    assert join(text, "--tree", "invited=/etc")[0] == join(text, "--node", "n" * 300)[0] == 78
+    assert join(text, "--node", "\udcff")[0] == 78 and file.read_bytes() == edited
+    status, out, _ = join(text, "--tree", f"invited={tmp_path}/other")
+    assert status == 0 and "nothing changed" not in out
+    assert "nothing changed" in join(text)[1], "an option that is left out keeps its value"
+    assert file.read_bytes() == edited.replace(b'/www"', b'/other"')
 
 
-def test_privileged_is_added_to_a_file_that_nobody_has_edited(join: Run, tmp_path: Path) -> None:
+def test_a_line_can_be_repeated_after_the_cluster_has_changed(join: Run, tmp_path: Path) -> None:
+    file, www = tmp_path / "etc/c.toml", InvitedTree("www", f"{tmp_path}/www")
+    assert join(text_of(Invitation("web", {1: KEY, 2: KEY[::-1]}, (www,))), "--privileged")[0] == 0
+    (state := tmp_path / "state").mkdir()
+    (tmp_path / "added").mkdir()
+    added = f'[[tree]]\nname = "added"\npath = "{tmp_path}/added"\n'
+    file.write_text(edited := file.read_text().replace("[node]", f'[node]\nstate_dir = "{state}"') + added)
+    NODES.save(state, {"another host": 1})
+    KEY_STEPS.save(state, KeySteps(check_of(KEY[::-1]), (check_of(KEY),)))
+    www = msgspec.structs.replace(www, settings=SharedSettings(ignore=("*.tmp",)))
+    later = Invitation("web", {2: KEY[::-1]}, (www, InvitedTree("added", "/srv/a"), InvitedTree("new", "/srv/new")))
+    status, out, _ = join(text_of(later), "--privileged")
+    assert status == 0 and "l2sync tree add new /srv/new" in out and file.read_text() == edited
+
+
+def test_privileged_is_added_by_a_repeated_line(join: Run, tmp_path: Path) -> None:
     for more in ([], ["--privileged"], []):
         assert join(invitation_to(tmp_path / "www"), *more)[0] == 0
     assert load_config(tmp_path / "etc/c.toml").trees[0].privileged

@@ -103,7 +103,11 @@ def test_a_user_who_may_not_read_the_key_is_told_so_and_not_of_an_option(mode: i
 
 def test_init_overwrites_no_configuration(l2sync: Run, tmp_path: Path, flags: list[str]) -> None:
     assert l2sync("init", *flags)[0] == 0
-    assert l2sync("init", *flags)[0] == 1
+    before = Path(flags[1]).read_bytes()
+    status, _, err = l2sync("init", *flags[:-1], f"other={tmp_path}/other")
+    assert status == 1 and "l2sync tree add other " in err
+    assert l2sync("init", *flags, "--key-file", tmp_path / "missing")[0] == 78
+    assert Path(flags[1]).read_bytes() == before and not (tmp_path / "missing").exists()
 
 
 def test_init_makes_nothing_of_what_cannot_be(l2sync: Run, tmp_path: Path, flags: list[str]) -> None:

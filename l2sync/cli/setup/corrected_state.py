@@ -1,0 +1,71 @@
+"""Adapts the state directory of a host that has met nobody to corrected names and paths. It deletes nothing."""
+
+from __future__ import annotations
+
+import itertools
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from l2sync.agent.config.errors import ConfigError
+from l2sync.agent.config.file import Config
+from l2sync.agent.host.instance_lock import only_agent
+from l2sync.agent.host.join_marks import is_joining, join_file, mark_invited
+from l2sync.agent.host.node_ids import NODES
+from l2sync.cli.base.exit_codes import Code, Failure
+from l2sync.cli.base.systemctl import systemctl
+from l2sync.store.tree_store import index_place
+
+from .corrections import has_met_others
+from .first_start import UNIT, is_service_active
+
+
+@contextmanager
+def corrected_state(old: Config, new: Config, stop_service: bool) -> Iterator[None]:
+    """Adapt the state for a block that writes the configuration, and undo that if the block fails. Raises Failure."""
+    state_dir, file = Path(old.node.state_dir), Path(old.file)
+    with ExitStack() as undo:
+        if stop_service and is_service_active():
+            systemctl("stop", "--", UNIT)
+            undo.callback(systemctl, "start", "--", UNIT)
+        try:
+            renamed = {one.name: to.name for one, to in zip(old.trees, new.trees, strict=True) if one.name != to.name}
+            joining = [name for former, name in renamed.items() if is_joining(file, state_dir, former)]
+            if moves := [move for move in _moves(old, new) if move[0].exists()]:
+                with only_agent(state_dir, old.file):
+                    if has_met_others(old):
+                        raise Failure("this host has met another one just now, so its names and paths stay")
+                    for source, target in moves:
+                        undo.callback(source.rename(target).rename, source)
+            mark_invited(file, joining)
+        except ConfigError as error:
+            lines = ["to correct a name or a path, stop the agent, or add --start", *error.lines]
+            raise Failure(lines, Code.CONFIG) from None
+        except OSError as error:
+            raise Failure(f"{error.filename}: {error.strerror}") from None
+        yield
+        undo.pop_all()
+
+
+def _moves(old: Config, new: Config) -> Iterator[tuple[Path, Path]]:
+    state_dir = Path(old.node.state_dir)
+    if old.node.name != new.node.name:  # or the former name would count as another host
+        yield _aside(state_dir / NODES.name)
+    for before, after in zip(old.trees, new.trees, strict=True):
+        if before.name != after.name:
+            yield from map(_aside, [*_index_files(state_dir, after.name), state_dir / join_file(after.name).name])
+            yield from zip(_index_files(state_dir, before.name), _index_files(state_dir, after.name), strict=True)
+        elif before.path != after.path and not os.path.lexists(Path(after.path, ".l2sync")):
+            # Unless the directory was moved, the index would take the new root for a disk that is not mounted.
+            yield from map(_aside, _index_files(state_dir, before.name))
+
+
+def _index_files(state_dir: Path, tree: str) -> list[Path]:
+    places = (index_place(state_dir, tree, by_name) for by_name in (False, True))
+    return [Path(f"{place}{suffix}") for place in places for suffix in ("", "-wal", "-shm", "-journal")]
+
+
+def _aside(file: Path) -> tuple[Path, Path]:
+    names = (Path(f"{file}.former{number}") for number in itertools.count(1))
+    return file, next(name for name in names if not os.path.lexists(name))
