@@ -15,7 +15,7 @@ SearchLimit = Annotated[int, msgspec.Meta(ge=1, le=1000)]
 
 
 class SearchQuery(msgspec.Struct, frozen=True, tag="search", tag_field="request"):
-    """Find the names that contain a text, in any case; with a slash, the paths. The answer is a :class:`SearchResult`."""
+    """Find names that contain a text, in any case; with a slash, paths. The answer is a :class:`SearchResult`."""
 
     text: SearchText
     tree: str | None = None

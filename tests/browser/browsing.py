@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
 import subprocess
 import sys
@@ -88,3 +89,13 @@ def assert_usable_by_all(tab: Page) -> None:
 def picture(tab: Page, file: Path) -> None:
     """Save what the tab shows, all of its length."""
     tab.screenshot(path=file, full_page=True, animations="disabled")
+
+
+def check_screen(tab: Page, name: str) -> None:
+    """Check that the page is accessible and fits a phone. Saves pictures if L2SYNC_SCREENSHOTS names a directory."""
+    for device, width in (("phone", 360), ("desktop", 1100)):
+        tab.set_viewport_size({"width": width, "height": 700})
+        if place := os.environ.get("L2SYNC_SCREENSHOTS"):
+            picture(tab, Path(place) / f"{name}-{device}.png")
+        assert tab.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"it is wider than a {device}"
+    assert_usable_by_all(tab)

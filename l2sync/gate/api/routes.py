@@ -21,8 +21,10 @@ from .event_feed import EventFeed
 from .health import health_routes
 from .openapi import document
 from .operation import Operation, operations_of
+from .operations.browse import Browse
 from .operations.cluster import Cluster
 from .operations.events import Events
+from .operations.history import History
 from .operations.locks import Locks
 from .operations.quorum import Quorum
 from .operations.trees import Trees
@@ -33,6 +35,8 @@ _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE")
 _FOR_WORKLOADS = ("/status", "/flush")
 MAX_LOCKS = 64
 """The most locks on paths that clients hold or wait for."""
+MAX_TREE_WALKS = 2
+"""The most searches at a time, and the most point-in-time restores with their previews."""
 MAX_WAITERS = 64
 """The most requests of each kind that wait at the agent: flushes, long polls of settings, and locks of the quorum."""
 
@@ -51,6 +55,8 @@ class Api:
         self._parts = [
             Cluster(agent, source),
             Trees(agent, flushes),
+            Browse(agent, TrioClient(control_socket, MAX_TREE_WALKS)),
+            History(agent, TrioClient(control_socket, MAX_TREE_WALKS)),
             Quorum(agent, polls),
             Locks(leases, source, TrioClient(control_socket, MAX_LOCKS, max_wait_s=1)),
             Events(self.feed, agent),

@@ -75,3 +75,9 @@ async def test_a_caller_can_ask_for_its_role(tmp_path: Path, role: str) -> None:
     async with httpx2.AsyncClient(transport=httpx2.ASGITransport(caller.app), base_url="http://10.0.0.1") as client:
         reply = await client.get("/l2sync/v1/caller", headers=caller.headers)
     assert reply.json() == {"name": "token ann", "role": role}
+
+
+@pytest.mark.parametrize("role", ["read", "operate"])
+@pytest.mark.parametrize("path", ["/l2sync/v1/conflicts/diff?path=www:copy", "/l2sync/v1/ignore?tree=www"])
+async def test_only_an_administrator_gets_the_content_of_files(tmp_path: Path, role: str, path: str) -> None:
+    assert await Caller(tmp_path, role).send("GET", path) == 403

@@ -10,7 +10,7 @@ const MOST_TOLD = 3;
 const PAUSES_S = { "For 15 minutes": 900, "For 1 hour": 3600, "For 4 hours": 14_400, "For 1 day": 86_400, "For 1 week": 604_800, "Until it is resumed": 0 };
 
 /** Have something done; returns the answer, or undefined after a fault, which the user is told. */
-async function act(path, body) {
+export async function act(path, body) {
   try {
     return (await post(path, body)) ?? {};
   } catch (fault) {
@@ -154,9 +154,9 @@ export async function loadConflicts() {
  * `path`: its bytes, percent-encoded. They need not be UTF-8.
  */
 export async function find(path) {
-  update({ path, why: null });
+  update({ path, why: null, versions: null });
   const given = path ? `?path=${path.replace(/[#&+]/g, encodeURIComponent)}` : "";
-  await Promise.all([path && load("why", `/why${given}`), load("versions", `/versions${given}`)]);
+  await Promise.all([path && load("why", `/why${given}`), load("versions", `/versions/cluster${given}`)]);
 }
 
 export async function loadCaller() {
@@ -182,7 +182,7 @@ const questions = new Map(); // the latest one for each part of the state, until
  * Fetch a part of the state. A fault takes its place, so that the page can say it there. If the same is asked again
  * meanwhile, it is fetched once more. The answer to an earlier question doesn't count.
  */
-async function load(name, path) {
+export async function load(name, path) {
   const before = questions.get(name);
   if (before?.path === path) {
     before.again = true;

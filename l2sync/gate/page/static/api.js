@@ -35,6 +35,11 @@ export function post(path, body = {}) {
   return send(path, { method: "POST", headers, body: JSON.stringify(body) });
 }
 
+/** Have something deleted. Raises Refused. */
+export function remove(path) {
+  return send(path, { method: "DELETE" });
+}
+
 async function send(path, options, take = (answer) => answer.json()) {
   const token = sessionStorage.getItem(TOKEN);
   const headers = { ...options.headers, ...(token && { Authorization: `Bearer ${token}` }) };

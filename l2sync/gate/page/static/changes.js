@@ -15,17 +15,11 @@ let loadedUntil = 0; // the number of the last change that the loaded log includ
 let arrivals = null; // while the log is loaded: the changes that the stream has brought meanwhile
 let loadAgain = false;
 
-export function changesView({ status, changes, changesIn }) {
+export function changesView({ changes, changesIn }) {
   const shown = [...changes.values()].filter((one) => !changesIn || one.tree === changesIn).slice(-MAX_SHOWN);
-  const choice = h(
-    "select",
-    { id: "tree", "aria-label": "Tree" },
-    h("option", { value: "" }, "All trees"),
-    status.trees.map((tree) => h("option", { value: tree.name, selected: tree.name === changesIn }, tree.name)),
-  );
   const none = h("p", { class: "none" }, "Nothing has changed yet.");
   const list = h("ul", { class: "changes" }, shown.reverse().map(changeRow));
-  return part("log", "Changes", choice, shown.length ? list : none);
+  return part("log", "Changes", treeFilter(), shown.length ? list : none);
 }
 
 export function changeRow(one) {
@@ -45,9 +39,14 @@ export function changeRow(one) {
   );
 }
 
-/** The change event of the choice above. */
-export function chooseTree(event) {
-  if (event.target.id === "tree") update({ changesIn: event.target.value });
+/** The choice of `state.changesIn`. */
+export function treeFilter() {
+  return h(
+    "select",
+    { id: "tree", "aria-label": "Tree" },
+    h("option", { value: "" }, "All trees"),
+    state.status.trees.map((tree) => h("option", { value: tree.name, selected: tree.name === state.changesIn }, tree.name)),
+  );
 }
 
 function keyOf(tree, base64) {

@@ -1,15 +1,15 @@
 // Files that hosts changed at the same time: their versions, side by side, to choose from.
 
 import { resolve, resolveAll } from "./actions.js";
+import { diffPart, isCompared, toggleDiff } from "./diff.js";
 import { h } from "./dom.js";
-import { part } from "./parts.js";
-import { amount, count, dateTime } from "./words.js";
+import { part, placeholder } from "./parts.js";
+import { amount, count, dateTime, exactMoment } from "./words.js";
 
 const MOST = 100;
 
-export function conflictsView({ conflicts }) {
-  if (conflicts === null) return part("conflicts", "Conflicts", null, h("p", { class: "none" }, "Asking the agent"));
-  if (conflicts instanceof Error) return part("conflicts", "Conflicts", null, h("p", { class: "none" }, conflicts.message));
+export function conflictsView({ conflicts, diff }) {
+  if (!Array.isArray(conflicts)) return part("conflicts", "Conflicts", null, placeholder(conflicts));
   const files = [...Map.groupBy(conflicts, (copy) => `${copy.tree}:${copy.of_base64 || copy.path_base64}`)];
   const aside = files.length ? `${count(files.length, "file")} that hosts changed at the same time` : null;
   const none = h("p", { class: "none" }, "No conflicts. When two hosts change a file at the same time, both versions appear here.");
@@ -18,12 +18,12 @@ export function conflictsView({ conflicts }) {
     "Conflicts",
     aside,
     files.length > 1 && h("button", { act: () => resolveAll(files.length) }, "Keep the newest version of each"),
-    files.length ? files.slice(0, MOST).map(([key, copies]) => file(key, copies)) : none,
+    files.length ? files.slice(0, MOST).map(([key, copies]) => file(key, copies, diff)) : none,
     files.length > MOST && h("p", { class: "none" }, `and ${count(files.length - MOST, "more file")}`),
   );
 }
 
-function file(key, copies) {
+function file(key, copies, diff) {
   const [first] = copies;
   const stands = first.stands && { ...first.stands, at: first.of_base64, now: true };
   const versions = [...(stands ? [stands] : []), ...copies.map((copy) => ({ ...copy, at: copy.path_base64 }))];
@@ -33,8 +33,19 @@ function file(key, copies) {
     { key, class: "conflict" },
     h("h3", { class: "path" }, `${first.tree}:`, h("bdi", {}, first.of || first.path)),
     h("ul", { class: "versions" }, versions.map((one) => version(first, one, one.mtime_ns === newest))),
-    h("div", { class: "buttons" }, h("button", { act: () => resolve(first, null) }, versions.length > 2 ? "Keep all as files" : "Keep both as files")),
+    h(
+      "div",
+      { class: "buttons" },
+      copies.map((copy) => diffButton(copy, copies.length > 1)),
+      h("button", { act: () => resolve(first, null) }, versions.length > 2 ? "Keep all as files" : "Keep both as files"),
+    ),
+    copies.filter(isCompared).map((copy) => diffPart(copy, diff)),
   );
+}
+
+function diffButton(copy, several) {
+  const text = several ? `Diff: ${copy.author}, ${exactMoment(copy.mtime_ns / 1e9)}` : `${isCompared(copy) ? "Hide" : "Show"} the diff`;
+  return h("button", { act: () => toggleDiff(copy), "aria-expanded": String(isCompared(copy)) }, text);
 }
 
 function version(conflict, one, newest) {

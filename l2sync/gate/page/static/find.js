@@ -1,9 +1,10 @@
-// One path: what each host has there, and the versions that can be brought back.
+// Search by name, and one path: what each host has there, and the versions that can be brought back.
 
-import { find, restoreVersion } from "./actions.js";
+import { find, load, restoreVersion } from "./actions.js";
 import { h } from "./dom.js";
-import { mark, part } from "./parts.js";
-import { amount, count, dateTime, moment, span } from "./words.js";
+import { mark, part, placeholder, warning } from "./parts.js";
+import { state, update } from "./state.js";
+import { amount, count, dateTime, moment, names, span } from "./words.js";
 
 const MOST = 300;
 const TONES = { same: "good", older: "busy", concurrent: "busy" };
@@ -19,15 +20,49 @@ const REMARKS = {
   unsupported: "it is",
 };
 
-export function findView({ path, why, versions }) {
+/** Look up what is typed: a whole path, or part of a name. `path`: its bytes, percent-encoded. */
+export function loadFind(path) {
+  update({ path, matches: null });
+  if (!path || isWholePath(path)) find(path);
+  else load("matches", `/search?${new URLSearchParams({ text: readable(path) })}`);
+}
+
+function isWholePath(path) {
+  const text = readable(path);
+  return text.startsWith("/") || state.status.trees.some(({ name }) => text === name || text.startsWith(`${name}:`));
+}
+
+export function findView({ path, why, versions, matches }) {
   const search = h(
     "form",
     { class: "search", role: "search", act: (form) => look(form.elements.path.value.trim()) },
-    h("label", { for: "path" }, "Path"),
-    h("input", { id: "path", name: "path", value: readable(path), autocomplete: "off", spellcheck: "false", placeholder: "/srv/www/index.html or www:index.html" }),
+    h("label", { for: "path" }, "Name or path"),
+    h("input", { id: "path", name: "path", value: readable(path), autocomplete: "off", spellcheck: "false", placeholder: "index, or /srv/www/index.html" }),
     h("button", { type: "submit" }, "Find"),
   );
-  return [part("find", "Find a file", "What each host has, and what can be brought back", search), path && account(why), kept(versions, path)];
+  const results = path && !isWholePath(path) ? found(matches, path) : [path && account(why), kept(versions, path)];
+  return [part("find", "Find a file", "What each host has, and what can be brought back", search), results];
+}
+
+function found(result, path) {
+  const waiting = placeholder(result, "Searching");
+  if (waiting) return waiting;
+  const { matches, complete } = result;
+  if (!matches.length) return h("p", { class: "none" }, complete ? `No name contains ${readable(path)}.` : "Nothing was found in time. Enter the whole path.");
+  const number = count(matches.length, "path");
+  return part("matches", "Matches", complete ? number : `The first ${number}: type more of the name`, h("ul", { class: "paths" }, matches.map(matchRow)));
+}
+
+function matchRow(one) {
+  const deleted = one.kind === "tombstone";
+  const facts = [one.kind === "file" && amount(one.size), !deleted && moment(one.mtime_ns / 1e9), one.author];
+  return h(
+    "li",
+    { key: `${one.tree} ${one.path_base64}` },
+    h("span", { class: deleted ? "kind deleted" : "kind" }, deleted ? "deleted" : one.kind),
+    h("a", { class: "path", href: placeOf(one.tree, one.path_base64) }, `${one.tree}:`, h("bdi", {}, one.path)),
+    h("span", { class: "dim" }, facts.filter(Boolean).join(", ")),
+  );
 }
 
 /** The address of this view with a path, which keeps all bytes of it. */
@@ -53,14 +88,13 @@ function readable(path) {
 /** The path is part of the address, so that the browser's buttons lead back to the last one. */
 function look(text) {
   const place = `#find/${encodeURIComponent(text)}`;
-  if (location.hash === place) find(encodeURIComponent(text));
+  if (location.hash === place) loadFind(encodeURIComponent(text));
   else location.hash = place;
 }
 
 /** What each host has at the path. */
 function account(why) {
-  if (why === null) return h("p", { class: "none" }, "Asking all hosts");
-  if (why instanceof Error) return h("p", { class: "none" }, why.message);
+  if (!why?.nodes) return placeholder(why, "Asking all hosts");
   const rows = why.nodes.map((node) =>
     h(
       "li",
@@ -100,14 +134,15 @@ function remarkText({ about, text, again_s: again }) {
   return `${[REMARKS[about], text].filter(Boolean).join(" ")}${next}`;
 }
 
-/** The versions that other hosts replaced or deleted. */
-function kept(versions, path) {
-  if (versions === null) return h("p", { class: "none" }, "Asking the agent");
-  if (versions instanceof Error) return path ? null : h("p", { class: "none" }, versions.message);
+/** The versions that any host keeps of what was replaced or deleted. */
+function kept(reply, path) {
+  if (!reply?.versions) return path && !state.why?.nodes ? null : placeholder(reply);
+  const { versions } = reply;
+  const warnings = reply.warnings.map(warning);
   const title = path ? "Earlier versions" : "Latest versions that were replaced or deleted";
-  if (!versions.length) return part("kept", title, null, h("p", { class: "none" }, "None are kept. The setting keep_versions_days says for how long they are."));
+  if (!versions.length) return part("kept", title, null, warnings, h("p", { class: "none" }, "None are kept. The setting keep_versions_days says for how long they are."));
   const aside = versions.length > MOST && `the newest ${MOST} of ${count(versions.length, "version")}`;
-  return part("kept", title, aside, h("ul", { class: "kept" }, versions.slice(-MOST).reverse().map(row)));
+  return part("kept", title, aside, warnings, h("ul", { class: "kept" }, versions.slice(-MOST).reverse().map(row)));
 }
 
 function row(one) {
@@ -117,7 +152,7 @@ function row(one) {
     { key: `${one.tree} ${one.path_base64} ${one.id}` },
     h("code", {}, `${one.tree}:`, h("bdi", {}, one.path)),
     h("span", {}, `of ${dateTime(one.mtime_ns / 1e9)}`),
-    h("span", { class: "dim" }, `replaced ${moment(one.kept_ns / 1e9)}`),
+    h("span", { class: "dim" }, `replaced ${moment(one.kept_ns / 1e9)}`, one.hosts?.length > 0 && `, kept on ${names(one.hosts)}`),
     h("span", { class: "dim" }, size),
     h("button", { act: () => restoreVersion(one), "aria-label": `Restore ${one.path} as of ${dateTime(one.mtime_ns / 1e9)}` }, "Restore"),
   );

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { mark, part, showMore } from "./parts.js";
-import { isPausedByUser, localTone, stateOf, TONES } from "./situation.js";
+import { isPausedByUser, lackOf, localTone, stateOf, TONES } from "./situation.js";
 import { update } from "./state.js";
 import { amount, count, moment } from "./words.js";
 
@@ -18,7 +18,7 @@ export function hostsPart({ status, allHosts }) {
     TONES.indexOf(other.tone) - TONES.indexOf(one.tone) || isUnusual(other) - isUnusual(one) || one.name.localeCompare(other.name, "en", { numeric: true });
   const others = [...peers, ...absent].map((peer) => peerSummary(status, peer)).sort(order);
   const shown = allHosts ? others : others.slice(0, MAX_HOSTS);
-  const trees = status.trees.map((tree) => ({ name: tree.name, tone: localTone(status, tree), text: stateOf(tree) }));
+  const trees = status.trees.map((tree) => ({ name: tree.name, ...treeHere(status, tree) }));
   const self = { name: node.name, tone: worstTone(trees), text: "this host", since: node.since, version: node.version, trees };
   const rows = [self, ...shown].map((host) => row(host, status.trees.length));
   const more = showMore(others.length - shown.length, "host", () => update({ allHosts: true }));
@@ -39,8 +39,13 @@ function peerSummary(status, peer) {
     return { ...common, tone: "warn", text: peer.state, since: peer.since, trees };
   }
   const trees = status.trees.map((tree) => ({ name: tree.name, ...treeOnPeer(tree, peer) }));
-  const state = peer.owed_bytes ? { text: `lacks ${amount(peer.owed_bytes)}` } : { text: "online", since: peer.since };
+  const state = peer.owed_bytes && !status.trees.some((tree) => lackOf(tree, name)) ? { text: `lacks ${amount(peer.owed_bytes)}` } : { text: "online", since: peer.since };
   return { ...common, ...state, tone: worstTone(trees), trees, rtt: peer.rtt_ms };
+}
+
+function treeHere(status, tree) {
+  const lack = tree.state === "syncing" && !tree.failing_count && lackOf(tree, status.node.name);
+  return { tone: localTone(status, tree), text: lack ? `lacks ${lack}` : stateOf(tree) };
 }
 
 /** The state of one of this host's trees on an online peer. */
@@ -53,10 +58,14 @@ function treeOnPeer(tree, peer) {
   if (held) return held.waiting ? { tone: "warn", text: "deletions wait" } : { tone: "bad", text: "held" };
   const refusal = tree.refused.find((one) => one.node === peer.name);
   if (refusal) return { tone: "warn", text: `${count(refusal.count, "file")} failing` };
-  if (peer.in_sync || peer.trees_in_sync?.includes(tree.name)) return { tone: "good", text: "in sync" };
+  const lack = lackOf(tree, peer.name);
+  if (lack) return { tone: "busy", text: `lacks ${lack}` };
+  // To equal this host's copy is not enough: both may lack the changes of a third. An older agent knows no more.
+  const equal = peer.in_sync || peer.trees_in_sync?.includes(tree.name);
+  if (tree.up_to_date?.includes(peer.name) ?? equal) return { tone: "good", text: equal ? "in sync" : "has all changes" };
   // While the tree stands still here, nothing tells whether the peer's copy is well.
   if (isPausedByUser(tree) || ["paused", "held"].includes(tree.state)) return { tone: "wait", text: "not compared" };
-  return { tone: "busy", text: "differs" };
+  return { tone: "busy", text: equal ? "may lack changes" : "differs" };
 }
 
 function worstTone(trees) {

@@ -1,31 +1,63 @@
 // Starts the page: hears the agent's status, and draws what the state says.
 
-import { find, loadCaller, loadConflicts, loadQuorum, loadSegments, loadWorkloads } from "./actions.js";
+import { loadCaller, loadConflicts, loadQuorum, loadSegments, loadWorkloads } from "./actions.js";
 import { hasToken, listen as hear, Refused, setToken } from "./api.js";
 import { attention } from "./attention.js";
-import { addChange, changesView, chooseTree, loadChanges } from "./changes.js";
+import { addChange, changesView, loadChanges } from "./changes.js";
 import { conflictsView } from "./conflicts.js";
+import { loadDiff } from "./diff.js";
 import { h, listen, patch } from "./dom.js";
 import { addEvent, eventsView, loadEvents } from "./events.js";
-import { findView, showPath } from "./find.js";
+import { findView, loadFind, showPath } from "./find.js";
+import { historyView, loadHistory } from "./history.js";
 import { overview } from "./overview.js";
 import { mark } from "./parts.js";
+import { loadPlan, restoreView } from "./restore.js";
+import { loadIgnoreFile, loadSetup, setupView } from "./setup.js";
 import { lookOf } from "./severity.js";
 import { situation, TONES } from "./situation.js";
 import { drawWith, state, update } from "./state.js";
 import { showInTab } from "./ui.js";
 import { since } from "./words.js";
 
+/** `load` runs when a view is entered, `follow` after files have changed. Those with a `title` have a tab. */
 const VIEWS = {
   overview: { title: "Overview", draw: overview },
-  conflicts: { title: "Conflicts", draw: conflictsView, load: loadConflicts },
-  find: { title: "Find a file", draw: findView, load: find },
+  conflicts: { title: "Conflicts", draw: conflictsView, load: loadConflictsAndDiff, follow: () => state.compared && loadConflictsAndDiff() },
+  find: { title: "Find a file", draw: findView, load: loadFind },
+  history: { title: "History", draw: historyView, load: loadHistory, follow: loadHistory },
+  restore: { under: "history", draw: restoreView, load: loadPlan },
   changes: { title: "Changes", draw: changesView },
   events: { title: "Events", draw: eventsView },
+  setup: { draw: setupView, load: loadSetup },
 };
 const AGAIN_MS = 10_000;
 const MAX_BADGE = 99;
 const STALE_MS = 3000;
+const FOLLOW_MS = 2000;
+
+let followTimer = null;
+
+function loadConflictsAndDiff() {
+  loadConflicts();
+  loadDiff();
+}
+
+function followChanges() {
+  followTimer ??= setTimeout(() => {
+    followTimer = null;
+    VIEWS[state.view].follow?.();
+  }, FOLLOW_MS);
+}
+
+function handleInput({ target }) {
+  if (target.closest(".fields")) update({ fields: { ...state.fields, [target.name]: target.value } });
+  if (target.name === "ignoreTree") loadIgnoreFile();
+  if (target.id === "tree") {
+    update({ changesIn: target.value });
+    VIEWS[state.view].follow?.();
+  }
+}
 
 function draw() {
   const { status, lost } = state;
@@ -65,13 +97,16 @@ function header({ status, lost, heardAt, caller }) {
     status && h("span", {}, `${status.node.version} on ${status.node.name}`),
     caller?.role === "read" && h("span", {}, "read-only"),
     silent && h("span", { class: "stale" }, `as of ${since(heardAt / 1000)} ago`),
+    status && h("a", { href: "#setup", "aria-current": state.view === "setup" && "page" }, "Setup"),
   );
 }
 
 function menu() {
   const conflicts = state.status.trees.reduce((sum, tree) => sum + tree.conflicts, 0);
-  const links = Object.entries(VIEWS).map(([name, { title }]) =>
-    h("a", { href: `#${name}`, "aria-current": name === state.view && "page" }, title, name === "conflicts" && conflicts > 0 && h("span", { class: "count" }, conflicts > MAX_BADGE ? `${MAX_BADGE}+` : conflicts)),
+  const current = VIEWS[state.view].under ?? state.view;
+  const tabs = Object.entries(VIEWS).filter(([, view]) => view.title);
+  const links = tabs.map(([name, { title }]) =>
+    h("a", { href: `#${name}`, "aria-current": name === current && "page" }, title, name === "conflicts" && conflicts > 0 && h("span", { class: "count" }, conflicts > MAX_BADGE ? `${MAX_BADGE}+` : conflicts)),
   );
   return h("nav", { "aria-label": "Views" }, links);
 }
@@ -114,11 +149,13 @@ function turn() {
   const [name, ...rest] = location.hash.slice(1).split("/");
   if (name === "content") return;
   update({ view: Object.hasOwn(VIEWS, name) ? name : "overview" });
+  if (!state.status) return; // views need the trees' names, so the first status calls this again
   VIEWS[state.view].load?.(rest.join("/"));
   showPath(rest.join("/"));
 }
 
 function heard(kind, data, id) {
+  if (kind === "change" || kind === "missed") followChanges();
   if (kind === "change") addChange(data, id);
   else if (kind === "missed") loadChanges();
   else if (kind === "event") addEvent(data);
@@ -128,7 +165,8 @@ function heard(kind, data, id) {
     for (const tree of data.trees) tree.refused ??= []; // an older agent doesn't tell
     const before = state.status?.trees.map((tree) => tree.conflicts).join();
     update({ status: data, lost: null, heardAt: Date.now() });
-    if (state.view === "conflicts" && before !== data.trees.map((tree) => tree.conflicts).join()) loadConflicts();
+    if (before === undefined) turn();
+    else if (state.view === "conflicts" && before !== data.trees.map((tree) => tree.conflicts).join()) loadConflicts();
   }
 }
 
@@ -140,7 +178,7 @@ async function refresh() {
 function start() {
   drawWith(draw);
   listen(document.getElementById("page"));
-  document.addEventListener("change", chooseTree);
+  document.addEventListener("input", handleInput);
   window.addEventListener("hashchange", () => (storeTokenOfAddress() ? location.reload() : turn()));
   storeTokenOfAddress();
   turn();

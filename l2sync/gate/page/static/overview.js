@@ -3,6 +3,7 @@
 import { pause, resume } from "./actions.js";
 import { attention } from "./attention.js";
 import { changeRow } from "./changes.js";
+import { command, commandLine } from "./commands.js";
 import { h } from "./dom.js";
 import { hostsPart } from "./hosts.js";
 import { mark, part, showMore } from "./parts.js";
@@ -12,7 +13,8 @@ import { segmentsPart } from "./segments.js";
 import { lookOf } from "./severity.js";
 import { isPausedByUser, isStuck, localTone, missingText, ofAll, pausedOn, reasonsOf, stateOf } from "./situation.js";
 import { mayOperate, update } from "./state.js";
-import { amount, count, span } from "./words.js";
+import { transfers } from "./transfers.js";
+import { amount, count, names } from "./words.js";
 import { workloadsPart } from "./workloads.js";
 
 const LATEST = 8;
@@ -55,7 +57,7 @@ function needs({ status, allProblems }) {
 }
 
 function trees(status) {
-  const rows = status.trees.map((tree) => treeRow(status, tree));
+  const rows = [...status.trees.map((tree) => treeRow(status, tree)), ...(status.other_trees ?? []).map(otherTreeRow)];
   const none = h("p", { class: "none" }, "No tree is configured on this host.");
   return part("trees", "Trees", null, rows.length ? h("ul", { class: "rows" }, rows) : none);
 }
@@ -63,7 +65,7 @@ function trees(status) {
 function treeRow(status, tree) {
   const stuck = isStuck(tree);
   const paused = pausedOn(status, tree).length > 0;
-  const sentences = stuck || paused || tree.held.length ? [] : reasonsOf(status, tree);
+  const sentences = stuck || paused || tree.held.length || tree.lacks?.length ? [] : reasonsOf(status, tree);
   const size = `${count(tree.entries, "entry", "entries")}, ${amount(tree.bytes)}`;
   const free = tree.disk_size ? `${amount(tree.disk_free)} free` : "";
   const way = { receive: "only receives changes", send: "only sends changes" }[tree.direction];
@@ -74,26 +76,25 @@ function treeRow(status, tree) {
     mayOperate() && pauseButton(tree),
     h("p", { class: "facts" }, h("code", {}, tree.path), way && h("span", {}, way), h("span", { class: "end" }, [size, free].filter(Boolean).join(", "))),
     tree.missing_on?.length ? h("p", { class: "facts" }, `On ${ofAll(status, tree.hosts)}: ${missingText(tree, "it")}`) : null,
-    tree.progress && progress(tree),
+    transfers(tree),
     sentences.map((line) => h("p", { class: "facts" }, line)),
+  );
+}
+
+/** A tree that only other hosts have. */
+function otherTreeRow({ name, path, nodes }) {
+  return h(
+    "li",
+    { key: name, class: "tree" },
+    h("div", { class: "who" }, mark("wait"), h("strong", {}, name), h("span", { class: "state" }, "not on this host")),
+    h("p", { class: "facts" }, `It is on ${names(nodes)}. To sync it here, run as root:`),
+    h("div", { class: "facts" }, command(commandLine("tree add", name, path || `/srv/${name}`))),
   );
 }
 
 function pauseButton(tree) {
   const [text, act] = isPausedByUser(tree) ? ["Resume", resume] : ["Pause", pause];
   return h("div", { class: "buttons" }, h("button", { act: () => act(tree.name), "aria-label": `${text} ${tree.name}` }, text));
-}
-
-function progress(tree) {
-  const { done, total, rate, left_s: left } = tree.progress;
-  const speed = rate ? `, ${(rate / 1e6).toFixed(rate < 1e7 ? 1 : 0)} MB/s` : "";
-  const rest = left === null ? "" : `, ${span(left)} left`;
-  return h(
-    "div",
-    { class: "progress" },
-    h("progress", { value: done, max: Math.max(total, 1), "aria-label": `Progress of ${tree.name}` }),
-    h("span", {}, `${amount(done)} of ${amount(total)}${speed}${rest}`),
-  );
 }
 
 function latest(state) {

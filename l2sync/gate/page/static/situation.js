@@ -26,7 +26,7 @@ export function situation(status, lost) {
   if (stuck) return { tone: critical ? "bad" : "warn", headline: `Not in sync: ${stuckText(stuck)}`, lead: `${causes(stuck)} ${awayText(status)}`.trim() };
   const paused = status.trees.find((tree) => pausedOn(status, tree).length);
   if (paused) return { tone: "warn", headline: `${paused.name} is paused on ${names(pausedOn(status, paused))}`, lead: awayText(status) };
-  if (!status.in_sync) return busy(status);
+  if (!status.in_sync || status.trees.some((tree) => tree.lacks?.length)) return busy(status);
   if (!attendance.others) return { tone: "warn", headline: "No other host is known", lead: setUpText(status) };
   const unshared = status.trees.find((tree) => tree.unshared);
   if (unshared) return { tone: "warn", headline: `Not shared: ${unsharedText(status, unshared)}`, lead: awayText(status) };
@@ -88,7 +88,7 @@ export function isUsable(tree) {
 export function localTone(status, tree) {
   if (isCritical(tree)) return "bad";
   if (isStuck(tree) || pausedOn(status, tree).length || tree.unshared || tree.state === "joining") return "warn";
-  if (tree.state !== "in sync") return "busy";
+  if (tree.state !== "in sync" || lackOf(tree, status.node.name)) return "busy";
   return status.attendance.here ? "good" : "wait"; // alone, a tree is in sync with nothing
 }
 
@@ -122,6 +122,21 @@ export function reasonsOf(status, tree) {
   return status.reasons.filter((one) => one.startsWith(start)).map((one) => one.slice(start.length));
 }
 
+/** What a host lacks of a tree, such as "20 changes (750.0 MiB) from web1"; empty if nothing is known. */
+export function lackOf(tree, host) {
+  const lacks = (tree.lacks ?? []).filter((one) => one.node === host);
+  if (!lacks.length) return "";
+  const [entries, bytes] = ["entries", "bytes"].map((key) => lacks.reduce((sum, one) => sum + one[key], 0));
+  const changes = entries ? `${lacks.some((one) => one.lower_bound) ? "at least " : ""}${count(entries, "change")}` : "changes";
+  return `${changes}${bytes ? ` (${amount(bytes)})` : ""} from ${names(lacks.map((one) => one.source))}`;
+}
+
+/** Who lacks what: one sentence for all hosts that lack the same. */
+export function lackSentences(tree) {
+  const groups = Map.groupBy(new Set(tree.lacks?.map((one) => one.node)), (host) => lackOf(tree, host));
+  return [...groups].map(([what, hosts]) => `${names(hosts)} ${hosts.length === 1 ? "lacks" : "lack"} ${what}`);
+}
+
 function silence(status, lost) {
   if (lost.code === "no_gate") {
     return { tone: "bad", headline: "The gate doesn't answer", lead: "This page tries again by itself." };
@@ -148,10 +163,12 @@ function busy(status) {
   const moving = status.trees.filter((tree) => tree.progress);
   const done = moving.reduce((sum, tree) => sum + tree.progress.done, 0);
   const total = moving.reduce((sum, tree) => sum + tree.progress.total, 0);
-  const left = Math.max(...moving.map((tree) => tree.progress.left_s ?? -1), -1);
-  const share = total ? `: ${Math.floor((100 * done) / total)} %` : "";
+  const known = !moving.some((tree) => tree.progress.lower_bound);
+  const left = known ? Math.max(...moving.map((tree) => tree.progress.left_s ?? -1), -1) : -1;
+  const share = known && total ? `: ${Math.floor((100 * done) / total)} %` : "";
   const headline = `Syncing${share}${left >= 0 ? `, ${span(left)} left` : ""}`;
-  const why = status.reasons.slice(0, 2).join("; ");
+  const lacks = status.trees.flatMap((tree) => lackSentences(tree).map((line) => `${tree.name}: ${line}`));
+  const why = (lacks.length ? lacks : status.reasons).slice(0, 2).join("; ");
   return { tone: "busy", headline, lead: [why, awayText(status)].filter(Boolean).join(". ") };
 }
 

@@ -7,14 +7,25 @@ export const state = {
   view: "overview",
   allHosts: false, // whether the list of hosts is shown in full
   allProblems: false,
+  allPending: false,
   caller: null, // the user's name and role
   conflicts: null,
+  compared: null, // the conflict copy whose diff is shown
+  diff: null,
   changes: new Map(), // the latest change of each path, oldest first
   events: [], // but for batches of changes
   changesIn: "", // the tree whose changes are shown; all trees if empty
   versions: null,
   path: "", // the one that is looked for
   why: null,
+  matches: null, // of a search by part of a name
+  deployments: null,
+  plan: null, // of a restore
+  restoring: false,
+  pages: {}, // the first row that is shown of each paged list
+  fields: {}, // what is typed into forms, by name
+  settings: null,
+  ignoreFile: null,
   quorum: null,
   segments: null,
   workloads: null,
@@ -42,4 +53,8 @@ export function update(parts = {}) {
 /** Whether the user's role is known, and is `operate` or above. */
 export function mayOperate() {
   return ["operate", "admin"].includes(state.caller?.role);
+}
+
+export function isAdmin() {
+  return state.caller?.role === "admin";
 }

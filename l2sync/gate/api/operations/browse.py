@@ -1,0 +1,64 @@
+"""The operations that look into a tree. Those with a file's content need the role admin (decision 152)."""
+
+from __future__ import annotations
+
+import msgspec
+
+from l2sync.base.display_path import display_path
+from l2sync.client.trio_client import TrioClient
+from l2sync.gate.api.errors import Refused
+from l2sync.gate.api.file_diff import FileDiff, as_text, compare
+from l2sync.gate.api.operation import operation
+from l2sync.gate.http.roles import Role
+from l2sync.schema.browse import (
+    ConflictContentQuery,
+    FileContent,
+    IgnoreFileQuery,
+    SearchLimit,
+    SearchQuery,
+    SearchResult,
+    SearchText,
+)
+
+from .places import Place, TreeName
+
+
+class SearchParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """``text``: part of a name, in any case. With a slash, part of a path."""
+
+    text: SearchText
+    tree: TreeName | None = None
+    limit: SearchLimit = 100
+
+
+class OneTree(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One tree."""
+
+    tree: TreeName
+
+
+class Browse:
+    """The operations. ``agent`` is asked, and ``searches`` for a search."""
+
+    def __init__(self, agent: TrioClient, searches: TrioClient) -> None:
+        self._agent, self._searches = agent, searches
+
+    @operation("GET", "/search", Role.READ)
+    async def search(self, given: SearchParameters) -> SearchResult:
+        """Find existing and deleted paths by part of their name."""
+        return await self._searches.ask(SearchQuery(given.text, given.tree, given.limit), SearchResult)
+
+    @operation("GET", "/conflicts/diff", Role.ADMIN, large=True)
+    async def conflict_diff(self, given: Place) -> FileDiff:
+        """Compare a conflict copy with its file. Content is shown only if every user of this host may read it."""
+        current, copy = await self._agent.ask(ConflictContentQuery(given.named()), tuple[FileContent, FileContent])
+        return await compare(current, copy)
+
+    @operation("GET", "/ignore", Role.ADMIN, large=True)
+    async def ignore_file(self, given: OneTree) -> list[str]:
+        """List the lines of the .l2syncignore in a tree's root, if every user of this host may read it."""
+        file = await self._agent.ask(IgnoreFileQuery(given.tree), FileContent)
+        if file.withheld:
+            reason = "it is too large" if file.withheld == "large" else "not every user of this host may read it"
+            raise Refused(409, file.withheld, f"the .l2syncignore of {given.tree} is not shown: {reason}")
+        return list(map(display_path, (as_text(file.content) or file.content).splitlines()))
