@@ -41,7 +41,8 @@ async def drain(agent: TrioClient, node: str, timeout_s: float | None = None) ->
     """
     await _require_known(agent, node)
     before = await _next_snapshot(agent, trio.current_time() + _ELECTION_S)
-    await agent.ask(SetSettingQuery(DRAINED + node, b"drained"), SettingInfo)
+    if node not in before.drained:
+        await agent.ask(SetSettingQuery(DRAINED + node, b"drained"), SettingInfo)
     if timeout_s == 0:
         return []
     if timeout_s is None:
