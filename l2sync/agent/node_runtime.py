@@ -25,6 +25,7 @@ from l2sync.link import GateLink
 from l2sync.modtree import ModTree
 from l2sync.node.api import NodeSettings, TreeSetup
 from l2sync.node.node import Node
+from l2sync.node.tree.change_history import Pairs
 from l2sync.schema.status import Status
 from l2sync.schema.wording import headway
 from l2sync.store import (
@@ -57,6 +58,8 @@ from .control.queue_requests import QueueRequests
 from .control.quorum_requests import QuorumRequests
 from .control.reload_state import ReloadState
 from .control.service import ControlService
+from .control.tree_catalog import TreeCatalog
+from .history.local import LocalHistory
 from .host.attendance import Attendance
 from .host.coalesced_timers import CoalescedTimers
 from .host.join_marks import load_join_mark, save_join_mark
@@ -165,6 +168,8 @@ class NodeRuntime:
             overlay=OverlayRequests(
                 bridge_info(config), keys.keys.values(), self._status, self._hears_far, monotonic_ns
             ),
+            trees=TreeCatalog(driver, config),
+            history=LocalHistory(driver, self.rate_limit.rate),
             lost_locks=self._lost_locks,
             reloads=inputs.reloads,
             gate_problems=self.gate_watch.problems,
@@ -212,6 +217,7 @@ class NodeRuntime:
             nursery.start_soon(self._tell_wall)
             nursery.start_soon(self._write_changes)
             nursery.start_soon(self.control_service.events.run)
+            nursery.start_soon(self.control_service.history.run)
             nursery.start_soon(self._feeds.run)
             nursery.start_soon(self._lost_locks.expire)
             nursery.start_soon(self.quorum.run)
@@ -231,6 +237,22 @@ class NodeRuntime:
             self.control_service.status()  # this also records which nodes are online
             if self.control_service.agent_status.attendance.due():
                 await self._remember_who()
+            for name, executor in self.driver.tree_executors.items():
+                if executor.in_use.is_set():
+                    self._note_presence(name)
+
+    def _note_presence(self, tree: str) -> None:
+        """Tell the undo log whether it misses the cluster's changes now. Restores then use another host's."""
+        executor, shared, ctx = self.driver.tree_executors[tree], self.node.trees[tree], self.node.ctx
+        log, is_away = executor.store.index.undo_log, shared.paused is not None or not any(ctx.sharing(shared))
+        is_in_sync = not is_away and ctx.in_step(shared)
+
+        def note() -> None:
+            log.set_away(is_away)
+            if is_in_sync:
+                log.set_filling(False)
+
+        executor.worker.post(note, lambda _: None)  # after an error, it is noted in a minute
 
     async def _write_changes(self) -> None:
         """Write the change log in batches, when the agent is awake for something else."""
@@ -279,7 +301,7 @@ class NodeRuntime:
 async def build(inputs: SessionInputs, session: int, nonce: bytes, rng: random.Random) -> NodeRuntime:
     """Open all trees' indexes and build the node. Raises ConfigError if an index or the ban list can't be used."""
     config, state_dir = inputs.config, Path(inputs.config.node.state_dir)
-    opened, change_log = list[_OpenTree](), ChangeLog(state_dir)
+    opened, change_log = list[_OpenTree](), ChangeLog(state_dir, node=config.node.name)
 
     def fail(error: Exception) -> None:
         running.driver.fail(error)  # until it exists, the workers' jobs have no callbacks that could fail
@@ -301,7 +323,7 @@ async def build(inputs: SessionInputs, session: int, nonce: bytes, rng: random.R
             settings=NodeSettings(
                 most_rate=parse_rate_limit(config.cluster.max_rate), remote_wait=int(config.cluster.remote_wait_s * 1e9)
             ),
-            listeners={tree.name: partial(change_log.note, tree.name) for tree in config.trees},
+            listeners={tree.section.name: partial(_log_changes, change_log, tree) for tree in opened},
         )
         running = NodeRuntime(inputs, node, opened, Worker("look", fail), change_log)
     except BaseException:
@@ -313,6 +335,11 @@ async def build(inputs: SessionInputs, session: int, nonce: bytes, rng: random.R
     with trio.CancelScope(shield=True):  # whoever is cancelled here would leave the trees open
         await running.control_service.events.begin(any(tree.store.outdated for tree in opened))
     return running
+
+
+def _log_changes(change_log: ChangeLog, tree: _OpenTree, pairs: Pairs, by_scan: bool) -> None:
+    """A change is logged no later than the undo log has it, so that a restore before its time undoes it."""
+    change_log.note(tree.section.name, pairs, by_scan, None if by_scan else tree.store.index.undo_log.committed_ms)
 
 
 async def _open_index(config: Config, tree: TreeSection, state_dir: Path, worker: Worker) -> _OpenTree:
@@ -431,6 +458,7 @@ def _setup(tree: TreeSection, store: TreeStore, suspicion: str | None) -> TreeSe
         positions=read_positions(store.index),
         last_final=_last_final(store, tree.name),
         suspect=read_suspect_paths(store.index),
+        exclude=store.ignore_rules.exclude,
     )
 
 
@@ -463,8 +491,13 @@ def _watch(tree: TreeSection, store: TreeStore) -> Watcher:
 
 
 async def _close(store: TreeStore, worker: Worker) -> None:
+    def close() -> None:
+        with contextlib.suppress(sqlite3.Error):
+            store.index.undo_log.set_away(True)
+        store.close()
+
     try:
-        await worker.finish(store.close)
+        await worker.finish(close)
     except Exception as error:
         structlog.get_logger().warning("index_not_closed", reason=str(error))
     await worker.close()

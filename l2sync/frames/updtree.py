@@ -9,7 +9,7 @@ from enum import IntEnum
 from typing import ClassVar, Self
 
 import zstandard
-from construct import GreedyBytes, Int8ub, Int32ub, Int64ub
+from construct import GreedyBytes, Int8ub, Int16ub, Int32ub, Int64ub
 
 from .errors import LocalError, RemoteError
 from .schema import Choice, Digest, Flag, Listed, LongOctets, Message, Octets, Prefix, Record, Row, declared
@@ -35,6 +35,8 @@ class InternalForm(IntEnum):
 
     POSITIONS = 9
     CALL = 10
+    BACKLOG = 12
+    TREE_SIZE = 13
 
 
 class Codec(IntEnum):
@@ -228,6 +230,57 @@ class Call(Message):
     content: bytes
 
 
+@declared(
+    Record(
+        "node" / Int16ub * "the id of the node that lacks changes",
+        "entries" / Int64ub * "the entries that it has yet to commit",
+        "size" / Int64ub * "the bytes of content that it has yet to get",
+        "queued" / Int64ub * "those of them that are in no batch yet",
+        "whole" / Flag * "whether this is the whole difference of the trees, which other senders may report too",
+        "lower_bound" / Flag * "whether it may lack more",
+    )
+)
+@dataclass(frozen=True, slots=True)
+class Debt(Message):
+    """What the sender has yet to send to one node."""
+
+    node: int
+    entries: int
+    size: int
+    queued: int
+    whole: bool
+    lower_bound: bool
+
+
+@declared(
+    Record(
+        "last_batch" / Int32ub * "the sender's latest batch",
+        "scanning" / Flag * "whether it includes changes that the sender's digest does not have yet",
+        "debts" / Listed(Debt.FORMAT) * "what each node lacks; none: the transfer has ended",
+        "files" / Listed(Row("path" / Octets * "its path", "size" / Int64ub * "its size")) * "the next queued files",
+    )
+)
+@dataclass(frozen=True, slots=True)
+class Backlog(Message):
+    """Reports what the sender has yet to send, for the status. Only for nodes with the feature `BACKLOGS`."""
+
+    FORM: ClassVar = InternalForm.BACKLOG
+    last_batch: int
+    scanning: bool
+    debts: tuple[Debt, ...]
+    files: tuple[tuple[bytes, int], ...]
+
+
+@declared(Record("entries" / Int64ub * "the living entries", "size" / Int64ub * "the bytes of all files"))
+@dataclass(frozen=True, slots=True)
+class TreeSize(Message):
+    """The size of the sender's tree, in reply to a `Backlog` that names it."""
+
+    FORM: ClassVar = InternalForm.TREE_SIZE
+    entries: int
+    size: int
+
+
 _ENTRIES = struct.Struct(">BIH")
 _LENGTH = struct.Struct(">I")
 
@@ -271,7 +324,7 @@ class Entries(Message):
         return cls(bool(last), first, tuple(entries))
 
 
-Payload = Digests | Ask | Entries | Compare | Compared | Waiting | Positions | Call
+Payload = Digests | Ask | Entries | Compare | Compared | Waiting | Positions | Backlog | TreeSize | Call
 _PAYLOADS: dict[Form | InternalForm, type[Payload]] = {
     Form.DIGESTS: Digests,
     Form.ASK: Ask,
@@ -280,6 +333,8 @@ _PAYLOADS: dict[Form | InternalForm, type[Payload]] = {
     Form.COMPARED: Compared,
     Form.WAITING: Waiting,
     InternalForm.POSITIONS: Positions,
+    InternalForm.BACKLOG: Backlog,
+    InternalForm.TREE_SIZE: TreeSize,
     InternalForm.CALL: Call,
 }
 _FORMS = {int(form): form for form in _PAYLOADS}

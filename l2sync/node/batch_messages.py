@@ -16,7 +16,7 @@ from l2sync.frames import (
     Waiting,
     unpack_updtree,
 )
-from l2sync.frames.updtree import Call, InternalForm, Positions
+from l2sync.frames.updtree import Backlog, Call, InternalForm, Positions, TreeSize
 
 from .base.component import Component, Sender
 from .base.context import Context, exclusion
@@ -28,6 +28,7 @@ from .convergence.catch_up_responder import CatchUpResponder
 from .convergence.files_in_use import FilesInUse
 from .convergence.positions import PositionTracker
 from .queries.call_carrier import CallCarrier
+from .queries.transfer_progress import TransferProgress
 from .safety.excluded_peers import decline, refusal
 from .tree.shared_tree import SharedTree
 
@@ -42,6 +43,7 @@ class BatchMessages(Component):
         context: Context,
         outgoing_batches: OutgoingBatches,
         incoming_batches: IncomingBatches,
+        transfer_progress: TransferProgress,
         anti_entropy: AntiEntropy,
         files_in_use: FilesInUse,
         catch_up: CatchUp,
@@ -52,6 +54,7 @@ class BatchMessages(Component):
         self.ctx = context
         self._outgoing_batches = outgoing_batches
         self._incoming_batches = incoming_batches
+        self._transfer_progress = transfer_progress
         self._anti_entropy = anti_entropy
         self._files_in_use = files_in_use
         self._catch_up = catch_up
@@ -106,6 +109,8 @@ class BatchMessages(Component):
             self._files_in_use.take(sender.session, shared, payload)
         elif isinstance(payload, Positions):
             self._position_tracker.handle_positions(sender.session, shared, payload, now)
+        elif isinstance(payload, Backlog | TreeSize):
+            self._transfer_progress.handle_report(sender, shared, payload, now)
         elif isinstance(payload, Ask):
             self._anti_entropy.ask(sender.id, shared, payload, now)
         elif isinstance(payload, Compare):

@@ -19,6 +19,7 @@ from .convergence.digest_announcer import DigestAnnouncer
 from .convergence.files_in_use import FilesInUse
 from .convergence.local_changes import LocalChanges
 from .convergence.positions import PositionTracker
+from .convergence.restore_commits import RestoreCommits
 from .convergence.tree_join import TreeJoin
 from .queries.call_carrier import CallCarrier
 from .queries.path_query import PathQueries
@@ -81,9 +82,18 @@ class Components:
             # Batches before all that compares or holds trees: a comparison of a tree that is about to change is wasted.
             self.incoming_batches,
             self.incoming_batches.commits.opening_gate,
+            RestoreCommits(ctx, self.incoming_batches.batches),
             self.outgoing_batches,
             BatchMessages(
-                ctx, *batches, anti_entropy, files_in_use, catch_up, catch_up_responder, self.position_tracker, calls
+                ctx,
+                *batches,
+                progress,
+                anti_entropy,
+                files_in_use,
+                catch_up,
+                catch_up_responder,
+                self.position_tracker,
+                calls,
             ),
             files_in_use,
             PathQueries(ctx, PathState(ctx, *batches), self.status_builder),

@@ -8,7 +8,9 @@ import msgspec
 
 from .named import Named
 
-Timestamp = Annotated[float, msgspec.Meta(ge=0, le=9e9)]
+MAX_TIMESTAMP = 9e9
+MAX_DEPLOYMENTS = 10_000
+Timestamp = Annotated[float, msgspec.Meta(ge=0, le=MAX_TIMESTAMP)]
 """Seconds since 1970."""
 Action: TypeAlias = Literal["create", "replace", "attributes", "delete"]
 
@@ -18,7 +20,7 @@ class DeploymentsQuery(msgspec.Struct, frozen=True, tag="deployments", tag_field
 
     where: Named | None = None
     since: float = 0
-    limit: Annotated[int, msgspec.Meta(ge=0, le=10_000)] = 100
+    limit: Annotated[int, msgspec.Meta(ge=0, le=MAX_DEPLOYMENTS)] = 100
 
 
 class Deployment(msgspec.Struct, frozen=True):
@@ -54,7 +56,7 @@ class RestoreBeforeQuery(msgspec.Struct, frozen=True, tag="restore_before", tag_
 class RestoreStep(msgspec.Struct, frozen=True):
     """What a restore does at one path. ``source``: the node that has the content, if any is needed.
 
-    ``error``: why it can't be done, or has failed. The path then stays as it is.
+    ``error``: why it can't be done, or has failed. The path then stays as it is. ``detail``: how its rights change.
     """
 
     path: bytes
@@ -63,6 +65,7 @@ class RestoreStep(msgspec.Struct, frozen=True):
     size: int = 0
     source: str = ""
     error: str = ""
+    detail: str = ""
 
 
 class RestorePlan(msgspec.Struct, frozen=True):

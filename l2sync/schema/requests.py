@@ -15,14 +15,17 @@ import msgspec
 from l2sync.base.decoders import json_decoder
 from l2sync.base.display_path import display_path
 
+from .browse import BrowseQuery
 from .events import SubscribeQuery
 from .gate import GateQuery
+from .history import HistoryQuery
 from .named import Int64
 from .named import Named as Named
 from .overlay import OverlayQuery
 from .queues import QueueQuery
 from .quorum import MAX_BACKUP_SIZE, QuorumQuery
 from .status import HookInfo
+from .trees import TreeQuery
 
 MAX_LINE = 1 << 20
 """The most bytes in a request."""
@@ -164,11 +167,13 @@ class ReloadQuery(msgspec.Struct, frozen=True, tag="reload", tag_field="request"
 class VersionsQuery(msgspec.Struct, frozen=True, tag="versions", tag_field="request"):
     """The answer is a list of :class:`KeptVersion`, oldest first: of a path, or of all trees.
 
-    ``since``: only versions that were replaced at that time or later (seconds since 1970).
+    ``since``: only versions that were replaced at that time or later (seconds since 1970). ``everywhere``: those of
+    all hosts. The reply's text then has a line for each host that could not be asked.
     """
 
     where: Named | None = None
     since: float = 0
+    everywhere: bool = False
 
 
 class RestoreQuery(msgspec.Struct, frozen=True, tag="restore", tag_field="request"):
@@ -237,6 +242,9 @@ Query: TypeAlias = (
     | QueueQuery
     | GateQuery
     | OverlayQuery
+    | BrowseQuery
+    | HistoryQuery
+    | TreeQuery
 )
 
 
@@ -335,6 +343,7 @@ class KeptVersion(msgspec.Struct, frozen=True):
     """A version that was replaced or deleted at ``kept_ns`` (since 1970). Its path is relative to the tree's root.
 
     ``path`` is for people: bytes that aren't UTF-8 are escaped. ``path_base64`` is exact.
+    ``hosts``: those that keep it, if all were asked.
     """
 
     tree: str
@@ -346,6 +355,7 @@ class KeptVersion(msgspec.Struct, frozen=True):
     size: int
     mtime_ns: int
     kept_ns: int
+    hosts: tuple[str, ...] = ()
 
 
 class Restored(msgspec.Struct, frozen=True):

@@ -10,6 +10,7 @@ from l2sync.modtree import Entry, TreePath
 
 from .fs.tree_root import Beneath
 from .history.kept import Kept
+from .history.kept_content import WantedChunk
 from .history.resolve_conflict import Resolver, Settled
 from .history.restore import Absent, RestoreResult, restore, restore_missing, wanted
 from .history.versions import Versions, kept_copies_of, kept_versions
@@ -78,6 +79,17 @@ class TreeHistory:
         """As `restore_deleted` with no host absent. Returns the changed paths, and those that are still missing."""
         result, missing = self.restore_deleted(paths, {})
         return result.changed, missing
+
+    def read_chunks(self, wanted: Iterable[WantedChunk]) -> list[bytes | None]:
+        """Read chunks from kept versions; None for one that none has. Raises Paused."""
+        with self._access.trusted() as beneath:
+            return list(map(self._versions.content(beneath).read, wanted))
+
+    def refused(self, entries: Iterable[Entry]) -> dict[TreePath, str]:
+        """The portable entries that a commit would refuse for their owners or rights, with reasons. Raises Paused."""
+        with self._access.trusted() as beneath:
+            local, unmapped = self._index.owners.incoming(entries, self._index.entry)
+            return unmapped | self._trust.refused(local, beneath)
 
     def keep_deleted(self, on: bool) -> None:
         """While ``on``, keep what other nodes delete for longer than ten minutes (decision 66)."""

@@ -26,6 +26,7 @@ from .history.mounted_files import Notice
 from .history.opened_directories import forget_openings
 from .history.quarantine import set_aside
 from .history.versions import Versions
+from .ignore.excluded_rows import forget_excluded
 from .ignore.matcher import IgnoreMatcher
 from .index.index import Index
 from .index.owner_switch import open_index, take_over
@@ -39,6 +40,7 @@ from .root.mounts import Mounts, View
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.explain import Seen, look_at
+from .scan.file_sizes import FileSizes
 from .scan.mapped_writes import flag_suspects, flag_written_files
 from .scan.scan_request import ScanReport, ScanRequest
 from .scan.scan_result import Deferral, Delay, ScanResult, unpack_files
@@ -71,9 +73,9 @@ class TreeStore:
         """All entries that the agent knows of the tree, with the signatures of their files."""
         self.guard = guard
         """Decides whether the tree's root can be trusted now."""
-        self.ignore_rules = IgnoreMatcher(options.patterns, options.ignore_file, index)
+        self.ignore_rules = IgnoreMatcher(options.patterns, options.ignore_file, index, options.exclude)
         """The rules in force: those of the configuration, and those of ignore files in the tree."""
-        self.trust = Privileges(options.privileged, index, options.withheld)
+        self.trust = Privileges(options.privileged, index, options.withheld, name)
         """Decides which entries of other hosts are refused."""
         self._mounts = Mounts(name, guard.root, index, options.cross_mounts)
         self._versions = Versions(index, options.keep_versions_ns, options.keep_versions_bytes, options.keep_deleted_ns)
@@ -192,11 +194,16 @@ class TreeStore:
     def known(self) -> ModTree:
         """All that the index holds. Entries that can't be read are forgotten first: see `mend`. Raises ValueError."""
         try:
-            return ModTree.of_packed(self.index.packed(), self.options.copies_aside)
+            return self._read_index()
         except (ValueError, struct.error):
             if not self.mend():
                 raise
-            return ModTree.of_packed(self.index.packed(), self.options.copies_aside)
+            return self._read_index()
+
+    def _read_index(self) -> ModTree:
+        self.index.undo_log.set_part("\n".join(self.options.exclude))
+        forget_excluded(self.index, self.ignore_rules.exclude)
+        return ModTree.of_packed(self.index.packed(), self.options.copies_aside)
 
     def load(self) -> Iterator[Entry]:
         """Every entry of the index, tombstones included, in no order."""
@@ -229,6 +236,7 @@ class TreeStore:
                 if (lacking := 2 * margin_of(size) - free) > 0:  # other programs need space, too
                     self._versions.give_up(beneath, size, lacking)
                 self._versions.evictions.save()
+                self.index.undo_log.trim(self.options.keep_versions_ns // 1_000_000)
                 self._restore_extras(beneath)
                 if self.open_files.writers.recheck(beneath, MARKER):
                     with self._access.trusted():
@@ -310,6 +318,7 @@ class TreeStore:
                 self.index.set_meta("together", str(wall))
                 forget_openings(self.index, wall)
             self.index.set_meta("lost", "")
+            self.index.undo_log.set_filling(False)
             self.guard.lost = False
 
     @property
@@ -636,6 +645,11 @@ def unreported_paths(store: TreeStore) -> set[TreePath] | None:
     with suppress(Paused), store._access.trusted() as beneath, suppress(OSError):  # noqa: SLF001
         return differing(beneath, store.index, store._scans.seen.packed) if beneath.plain else None  # noqa: SLF001
     return None
+
+
+def file_sizes(store: TreeStore) -> FileSizes:
+    """A walk that lists the sizes of a tree's files. Any thread, at any time."""
+    return FileSizes(store.guard.root, store.ignore_rules, store.mounts)
 
 
 def index_place(state_dir: Path, name: str, owners_by_name: bool = False) -> Path:

@@ -50,7 +50,7 @@ def test_what_another_node_replaced_or_deleted_comes_back_everywhere(pair: Clust
     a, b = pair.agents
     change(a, "second")
     change(a, "third")
-    assert listed(a) == [], "one's own changes are one's own"
+    assert listed(a, "--local") == [], "one's own changes are one's own"
     first, second = listed(b, "www:d/f")
     assert (first["path"], first["size"], first["kind"]) == ("d/f", 5, "file")
     subprocess.run(["rm", "-r", a.tree / "d"], check=True)

@@ -9,6 +9,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any, cast
 
+from l2sync.agent.config.file import Config
 from l2sync.agent.control.change_log import ChangeLog
 from l2sync.agent.control.event_journal import EventJournal
 from l2sync.agent.control.gate_requests import GateRequests
@@ -19,6 +20,8 @@ from l2sync.agent.control.queue_requests import QueueRequests
 from l2sync.agent.control.quorum_requests import QuorumRequests
 from l2sync.agent.control.reload_state import ReloadState
 from l2sync.agent.control.service import ControlService
+from l2sync.agent.control.tree_catalog import TreeCatalog
+from l2sync.agent.history.local import LocalHistory
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.quorum.client import QuorumClient
@@ -77,6 +80,8 @@ def control_service_of(
         quorum=quorum_requests_of(client),
         queues=QueueRequests(QueueClient(client)),
         overlay=OverlayRequests(BridgeInfo("", "web", "web1"), (), lambda: service.status(), bool, time.monotonic_ns),
+        trees=TreeCatalog(driver, cast(Config, SimpleNamespace(file="l2sync.toml", trees=()))),
+        history=LocalHistory(driver, lambda: None),
         lost_locks=LostLocks(state_dir, roots),
         reloads=ReloadState(),
         gate_problems=tuple,

@@ -121,7 +121,8 @@ def _concerns(record: ChangeRecord, path: TreePath) -> bool:
 class ChangeLog:
     """The change log. `note` is called in the thread of trio's loop, `write` and `read` in any other thread."""
 
-    def __init__(self, state_dir: Path, clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, state_dir: Path, clock: Callable[[], float] = time.time, node: str | None = None) -> None:
+        self._node = node
         self._former, self._place = files(state_dir)
         self._clock = clock
         self._lock = threading.Lock()
@@ -140,14 +141,14 @@ class ChangeLog:
         self._skipped = dict[Path, int]()
         """The damaged lines of each file that were logged."""
 
-    def note(self, tree: str, pairs: Pairs, here: bool) -> None:
-        """Add changes that a tree got at one time. ``here``: whether they were made on this node."""
-        at = round(self._clock() * 1000)
+    def note(self, tree: str, pairs: Pairs, here: bool, at_ms: int | None = None) -> None:
+        """Add changes that a tree got at one time (None: now). ``here``: whether a scan has found them."""
+        at = at_ms or int(self._clock() * 1000)
         found = changes(pairs)
         with self._guard:
             numbered = enumerate(found, max(self._number + 1, at * 1000))
             records = [
-                ChangeRecord(number, at, tree, path, what, author, here, source)
+                ChangeRecord(number, at, tree, path, what, author, here or author == self._node, source)
                 for number, (path, what, author, source) in numbered
             ]
             sizes = _sizes(records)

@@ -8,9 +8,10 @@ from l2sync.schema.requests import Query, Reply, failure
 _ALLOWED = {
     Rights.BASIC: "status flush",
     Rights.READ: "conflicts local why versions log subscribe segments quorum_status locks get_setting settings queues "
-    "lag tree_hosts",
+    "lag tree_hosts trees search deployments",
     Rights.OPERATE: "lock unlock lease renew_lease release_lease rescan resolve restore decide pause resume queue_send "
-    "queue_receive queue_renew queue_free queue_free_id queue_return queue_leave queue_name queue_clear queue_redrive",
+    "queue_receive queue_renew queue_free queue_free_id queue_return queue_leave queue_name queue_clear queue_redrive "
+    "restore_before",
 }
 NEEDED = {request: rights for rights, requests in _ALLOWED.items() for request in requests.split()}
 """By the request's tag. All others, also future ones, need `Rights.ADMIN`."""

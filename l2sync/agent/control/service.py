@@ -13,6 +13,7 @@ from typing import assert_never
 import trio
 from msgspec.structs import replace
 
+from l2sync.agent.history.local import LocalHistory
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
@@ -21,8 +22,10 @@ from l2sync.base.error_text import reason_of
 from l2sync.frames import Verdict
 from l2sync.modtree import ROOT, TreePath
 from l2sync.node import api
+from l2sync.schema.browse import BrowseQuery
 from l2sync.schema.events import EventsTold, SubscribeQuery
 from l2sync.schema.gate import GateQuery
+from l2sync.schema.history import HistoryQuery
 from l2sync.schema.overlay import OverlayQuery
 from l2sync.schema.queues import QueueQuery
 from l2sync.schema.quorum import QuorumQuery
@@ -49,6 +52,7 @@ from l2sync.schema.requests import (
     RescanQuery,
     Resolved,
     ResolveQuery,
+    Restored,
     RestoreQuery,
     ResumeQuery,
     StatusQuery,
@@ -59,15 +63,18 @@ from l2sync.schema.requests import (
     success,
 )
 from l2sync.schema.status import ProblemInfo, Status
+from l2sync.schema.trees import TreeQuery
 from l2sync.store import CannotRestore, NotCrossed, Paused
 
 from .agent_status import AgentStatus, ReportPositions
+from .browse_requests import BrowseRequests
 from .change_log import ChangeLog
 from .client_locks import ClientLocks, Held
 from .conflicts import copies_of, copy_named, names_copy_area, settle, unguarded, wanted
 from .event_journal import EventJournal
 from .event_source import EventSource
 from .flush import flush
+from .history_requests import HistoryRequests
 from .hook_reports import HookReports
 from .kept_versions import absent_hosts, bring_back, kept_versions
 from .lost_locks import LostLocks
@@ -79,6 +86,7 @@ from .quorum_requests import QuorumRequests
 from .reload_state import ReloadState
 from .request_threads import RequestThreads
 from .status_events import MOST_NAMED, Look
+from .tree_catalog import TreeCatalog
 
 _AGAIN_S = 0.25
 _TAKING_UP_S = 60.0
@@ -104,6 +112,8 @@ class ControlService:
         quorum: QuorumRequests,
         queues: QueueRequests,
         overlay: OverlayRequests,
+        trees: TreeCatalog,
+        history: LocalHistory,
         lost_locks: LostLocks,
         reloads: ReloadState,
         hooks: int,
@@ -124,10 +134,13 @@ class ControlService:
         self.hook_reports = HookReports(hooks, clock)
         self._gate_problems = gate_problems
         self._threads = RequestThreads(MAX_FILE_READERS)
+        self._browse = BrowseRequests(driver, roots, self.naming, self._threads, self._find_conflict)
+        self.trees = trees
+        self.history = HistoryRequests(driver, watches, roots, history, self.status)
 
     def status(self) -> Status:
         """The status of the agent now."""
-        status = self.agent_status.take()
+        status = replace(self.agent_status.take(), other_trees=self.trees.other_trees())
         problems = (*status.problems, *self.hook_reports.problems(), *self.reloads.problems(), *self._gate_problems())
         status = self.overlay.completed(replace(status, hooks=self.hook_reports.hooks(), problems=problems))
         status = replace(status, latest=self.events.journal.latest, happened=dict(self.events.journal.happened))
@@ -139,6 +152,7 @@ class ControlService:
         """Carry out a request, and wait for its end. ``held``: the client's locks. Raises Refusal."""
         match query:
             case StatusQuery():
+                await self.trees.refresh()
                 return success(self.status())
             case LagQuery(trees, histories):
                 return success(self.agent_status.lag(trees, histories))
@@ -171,7 +185,7 @@ class ControlService:
             case WhyQuery():
                 return success(await self._why(query))
             case VersionsQuery():
-                return success(await self._versions(query))
+                return await self._versions(query)
             case RestoreQuery():
                 return await self._restore(query)
             case HooksQuery():
@@ -188,6 +202,12 @@ class ControlService:
                 return success(await self.overlay.answer(query))
             case _ if isinstance(query, QueueQuery):
                 return await self.queues.answer(query)
+            case _ if isinstance(query, BrowseQuery):
+                return success(await self._browse.answer(query))
+            case _ if isinstance(query, HistoryQuery):
+                return success(await self.history.answer(query))
+            case _ if isinstance(query, TreeQuery):
+                return success(await self.trees.answer(query))
             case _:
                 assert_never(query)
         return success()
@@ -206,9 +226,8 @@ class ControlService:
 
     async def _forget(self, node: str) -> None:
         if node in self.agent_status.attendance.expect:
-            raise Refusal(
-                "failed", f"{node} is in `expect` in the configuration: remove it there, then run l2sync reload"
-            )
+            remedy = "name the others with l2sync config set cluster.expect NODE..."
+            raise Refusal("failed", f"{node} is in `expect` in the configuration: {remedy}")
         missed = [one.name for one in self.status().attendance.away]
         if node not in missed:
             raise Refusal("failed", f"{node} is not away; nodes that are away: {', '.join(missed) or 'none'}")
@@ -351,8 +370,11 @@ class ControlService:
             return await self._decide(self.naming.tree_of(where), Verdict.APPROVE, max(for_s, 0))
         tree, place = self.naming.find(where)
         tree_executor = self.driver.tree_executors[tree]
+        store = tree_executor.store
         try:
-            meaning = await tree_executor.worker.run(lambda: tree_executor.store.allow_mount(place))
+            meaning = await tree_executor.worker.run(
+                lambda: store.ignore_rules.approve_deletion(place) or store.allow_mount(place)
+            )
         except (NotCrossed, Paused) as error:
             raise Refusal("failed", str(error)) from None
         if meaning is None:
@@ -361,12 +383,14 @@ class ControlService:
             await self.watches[tree].scan(None)
         return f"{tree}: {os.fsdecode(place)}: {meaning}"
 
-    async def _versions(self, query: VersionsQuery) -> object:
+    async def _versions(self, query: VersionsQuery) -> Reply:
         place = None if query.where is None else self.naming.find(query.where)
+        if query.everywhere:
+            found, warnings = await self.history.versions(place, query.since)
+            return success(found, "\n".join(warnings))
+        read = partial(kept_versions, self.driver.tree_executors, self.roots, place, query.since)
         try:
-            return await self._threads.run(
-                partial(kept_versions, self.driver.tree_executors, self.roots, place, query.since)
-            )
+            return success(await self._threads.run(read))
         except OSError as error:
             raise Refusal("failed", str(error)) from None
 
@@ -384,8 +408,16 @@ class ControlService:
             await self.watches[tree].scan([path])
         executor, absent = self.driver.tree_executors[tree], absent_hosts(self.status(), tree)
         try:
+            here = await self._threads.run(partial(executor.store.history.versions, path))
+            remote = await self.history.restore_from_cluster(tree, path, query.version, here)
+            if isinstance(remote, Restored):
+                return success(remote)
             restored = await bring_back(executor, self.roots[tree], path, query.version, absent)
-        except (CannotRestore, Paused, OSError) as error:
+        except CannotRestore as error:
+            raise Refusal(
+                "failed", "; ".join([str(error), *(() if isinstance(remote, Restored) else remote)])
+            ) from None
+        except (Paused, OSError) as error:
             raise Refusal("failed", str(error)) from None
         self.driver.node.restored(tree, map(TreePath, restored.paths))
         with contextlib.suppress(Exception):  # if this fails, the watcher still reports the change

@@ -24,5 +24,9 @@ class RateLimit:
         self._renew()
         return rate != before
 
+    def rate(self) -> int | None:
+        """The limit in force."""
+        return min((rate for rate in (self._own, self._common) if rate is not None), default=None)
+
     def _renew(self) -> None:
-        self._apply(min((rate for rate in (self._own, self._common) if rate is not None), default=None))
+        self._apply(self.rate())

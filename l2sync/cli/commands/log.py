@@ -13,11 +13,14 @@ import msgspec
 
 from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.output import name_of, printable, say, say_json
+from l2sync.cli.base.output import name_of, on_terminal, printable, say, say_json
 from l2sync.cli.base.parameters import Since
+from l2sync.schema.history import DeploymentsQuery
 from l2sync.schema.requests import ChangeRecord, ChangesTold, LogQuery
 from l2sync.schema.shown import shown_change
 from l2sync.schema.wording import count, date_time
+
+from .deployments import grouped_lines, list_deployments
 
 _AGAIN_S = 0.5
 _LAST = 10
@@ -29,10 +32,17 @@ _LAST = 10
 @click.option("-n", "--lines", "last", type=click.IntRange(0, 10**9), metavar="N", help="Only the last N changes.")
 @click.option("-f", "--follow", is_flag=True, help="Keep showing new changes, until Ctrl-C.")
 @click.option("--since", type=Since(), metavar="TIME", help="Only changes since 03:00 or 2026-12-25, or within 1h30m.")
-@click.option("--json", "as_json", is_flag=True, help="Print a line of JSON for each change.")
+@click.option("-d", "--deployments", is_flag=True, help="One line for each deployment, with how to undo it.")
+@click.option("--json", "as_json", is_flag=True, help="Print a line of JSON for each change or deployment.")
 @socket_option
 def log(
-    path: str | None, last: int | None, follow: bool, since: float | None, as_json: bool, socket: Path | None
+    path: str | None,
+    last: int | None,
+    follow: bool,
+    since: float | None,
+    deployments: bool,
+    as_json: bool,
+    socket: Path | None,
 ) -> None:
     """Show who changed what at or below PATH, or in all trees, oldest first.
 
@@ -40,17 +50,28 @@ def log(
 
     Each line has the time, the kind of change, the node, and the path. Files that moved with their directory share one
     line, except with --json. It shows the last 10,000 changes that match, of about 50,000 that the log holds.
+
+    A deployment is what one node changed in one tree without a pause of some seconds. On a terminal, each has a
+    heading. --deployments lists only those, by default the last 100.
     \f
     The kinds are added, changed, deleted and moved. The agent keeps the last 8 MB or more in `changes.jsonl` in the
     state directory. Users who can write to a tree can push older changes out. Files that existed before a tree's first
     scan are not in the log.
     """
+    grouping = DeploymentsQuery(None if path is None else named(path), since or 0)
+    if deployments:
+        if follow:
+            raise click.UsageError("a deployment is known only at its end: give --deployments or --follow")
+        list_deployments(grouping, last, as_json, socket)
+        return
     query = LogQuery(None, since or 0) if path is None else LogQuery(printable(path), since or 0, where=named(path))
     if last is None and follow and not since:
         last = _LAST
     with contextlib.suppress(KeyboardInterrupt):
         for changes in _portions(query, last, follow, socket):
-            for line in () if as_json else _lines(changes):
+            is_grouped = bool(changes) and on_terminal() and not (as_json or follow)
+            lines = grouped_lines(changes, grouping, socket, _lines) if is_grouped else _lines(changes)
+            for line in () if as_json else lines:
                 say(line)
             for one in changes if as_json else ():
                 say_json(msgspec.json.encode(shown_change(one)))

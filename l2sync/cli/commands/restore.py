@@ -1,29 +1,43 @@
-"""`l2sync restore`: restore a kept version, or the files of a mass deletion."""
+"""`l2sync restore`: undo a deployment or a deletion, or restore a kept version."""
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import click
 
 from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code
-from l2sync.cli.base.output import name_of, printable, say
+from l2sync.cli.base.output import name_of, on_terminal, printable, say
+from l2sync.cli.base.parameters import Since
 from l2sync.schema.requests import Restored, RestoreQuery
 
+from .restore_before import restore_before
 from .versions import shown_path
 
 
 @click.command()
 @click.argument("what", metavar="PATH|TREE", type=click.Path())
 @click.option("--version", metavar="ID", help="The version to restore, from `l2sync versions` (default: the newest).")
+@click.option("--before", type=Since(), metavar="TIME", help="Undo all changes since 03:00, 2026-12-25, or 10m ago.")
+@click.option("-y", "--yes", is_flag=True, help="With --before: don't ask.")
+@click.option("-n", "--dry-run", is_flag=True, help="With --before: only show what would be done.")
+@click.option("--json", "as_json", is_flag=True, help="With --before: print JSON.")
 @socket_option
-def restore(what: str, version: str | None, socket: Path | None) -> None:
-    """Restore a kept version of PATH, or the files of a mass deletion in TREE.
+def restore(
+    what: str, version: str | None, before: float | None, yes: bool, dry_run: bool, as_json: bool, socket: Path | None
+) -> None:
+    """Undo a deployment or a deletion, or restore a kept version, on all hosts.
 
-    PATH is a path in a tree, or TREE:PATH. The command restores the version that another node replaced or deleted. In
-    a directory, it restores all deleted files. The current version of a file becomes a kept version. All nodes get the
-    restored files. A file is refused if the directories above it would now let in more users than they did.
+    With --before, PATH or TREE becomes what it was at that time: contents, attributes, links, and exactly its names.
+    The versions are fetched from the hosts that keep them. The command shows what it would do, asks, and prints the
+    line that undoes it. `l2sync log --deployments` shows the times.
+
+    PATH is a path in a tree, or TREE:PATH. Without --before, a file gets the newest version that is kept here, or else
+    on another host. A deleted directory comes back with what its deletion took. In any other directory, the deleted
+    files that are kept here come back. What is replaced becomes a kept version. A file is refused if the directories
+    above it would now let in more users than they did.
 
     TREE is a tree's name or its root directory. The command restores the files of a mass deletion that is held, or
     else of the last one within ten minutes. Files that were moved, created or edited since stay as they are.
@@ -42,6 +56,14 @@ def restore(what: str, version: str | None, socket: Path | None) -> None:
     In a receive-only tree, PATH limits the undo to that path and what is below it. What was written here moves to
     `.l2sync/aside/`. Another node with the tree must be online.
     """
+    if before is not None and version is not None:
+        raise click.UsageError("--before and --version both choose what to restore: give one of them")
+    if before is not None:
+        restore_before(what, before, yes, dry_run, as_json, socket)
+        return
+    if dry_run or as_json:
+        raise click.UsageError("--dry-run and --json need --before TIME: l2sync log --deployments shows the times")
+    was_directory = os.path.isdir(what)
     with agent(socket) as client:
         reply = client.request(RestoreQuery(named(what), version))
         if reply.text:
@@ -52,5 +74,7 @@ def restore(what: str, version: str | None, socket: Path | None) -> None:
         say(f"restored {shown_path(done.tree, name_of(one))}")
     for one, reason in (*done.narrowed, *done.failed):
         say(f"l2sync: {shown_path(done.tree, name_of(one))}: {printable(reason)}", err=True)
+    if was_directory and on_terminal():
+        say("l2sync: changed and added files stay as they are; --before TIME undoes those, too", err=True)
     if done.failed:
         raise click.exceptions.Exit(Code.NO)

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from l2sync.frames import Verdict
-from l2sync.modtree import TreePath
+from l2sync.modtree import Entry, TreePath
+from l2sync.modtree.packed_entries import PackedEntries
+
+from .settings import BatchKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +126,39 @@ class ReplyRequest:
     content: bytes
 
 
+class RestoreWrite(NamedTuple):
+    """A write of a restore: the state of ``wanted`` (None: a deletion) over the entry ``old``."""
+
+    path: TreePath
+    wanted: Entry | None
+    old: Entry | None
+    is_pointer: bool
+
+
+@dataclass(frozen=True, slots=True)
+class IssueRestoreRequest:
+    """Make versions of these writes, in their order. The answer's ``data`` has the entries. No tree has them yet."""
+
+    request: int
+    tree: str
+    writes: Sequence[RestoreWrite]
+
+
+@dataclass(frozen=True, slots=True)
+class CommitRestoreRequest:
+    """Commit and send the ``entries`` of these writes, which are staged under ``key``.
+
+    ``directories``: the permissions that they rely on. The answer's ``data`` has the reasons of the paths that failed.
+    """
+
+    request: int
+    tree: str
+    key: BatchKey
+    writes: Sequence[RestoreWrite]
+    entries: PackedEntries
+    directories: Mapping[TreePath, Entry | None]
+
+
 Request: TypeAlias = (
     FlushRequest
     | LockRequest
@@ -135,4 +172,6 @@ Request: TypeAlias = (
     | UndoRequest
     | CallRequest
     | ReplyRequest
+    | IssueRestoreRequest
+    | CommitRestoreRequest
 )

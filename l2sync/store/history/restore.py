@@ -15,7 +15,7 @@ from typing import TypeAlias
 import msgspec
 
 from l2sync.base.display_path import display_path
-from l2sync.base.time_units import SECOND
+from l2sync.base.time_units import MS, SECOND
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
 from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.modtree.entry import deleted_content, had_other_acl
@@ -38,14 +38,15 @@ from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, put
 
 from .ancestor_records import read_record
+from .deletion_run import DeletionRun
 from .exposure import OPEN, agent_only, grants_more, opened_level
 from .kept import Kept
 from .restore_directories import CannotRestore, Level, RestoreDirectories
-from .versions import Keeping, content_of, kept_copies_of, kept_versions
+from .versions import Keeping, content_of, deletions_of, kept_copies_of, kept_versions
 
 Absent: TypeAlias = Mapping[str, float]
 """The hosts whose changes of the tree don't arrive now, each with the time when it was last heard (s since 1970)."""
-_HEARD_MARGIN_S = 900
+HEARD_MARGIN_S = 900
 """By how much that time may be too early: it is saved only now and then."""
 _LABEL = "restore"
 _LOST_ACL = "only its owner has access, because this host lacks its last access control list; set mode and list again"
@@ -96,10 +97,23 @@ def wanted(beneath: Beneath, path: TreePath, version: bytes | None) -> list[Kept
         newest[kept.path] = kept
     with Directories(beneath) as directories:
         gone = [kept for kept in newest.values() if directories.is_gone(kept.path)]
+        if directories.is_gone(path) and (deletions := deletions_of(beneath, path)):
+            gone = _taken_with(max(one.kept_ns for one in deletions), gone)
     if not gone:
         what = "no version of a missing file is kept below it" if newest else "no version of it is kept"
         raise CannotRestore(f"{_text(path)}: {what}")
     return sorted(gone, key=lambda kept: kept.path)
+
+
+def _taken_with(deleted_ns: int, gone: list[Kept]) -> list[Kept]:
+    """The versions that a directory's deletion at this time took, without those that were deleted before."""
+    run, taken = DeletionRun(deleted_ns // MS), list[Kept]()
+    for kept in sorted(gone, key=lambda one: -one.kept_ns):
+        if not run.reaches(kept.kept_ns // MS):
+            break
+        run.add(kept.kept_ns // MS)
+        taken.append(kept)
+    return taken
 
 
 def restore(
@@ -241,7 +255,7 @@ class _Restorer:
             return self._check_unrecorded(kept, levels, file)
         self._check_recorded(kept, record, levels, file)
         before = record[: len(levels)]
-        if hosts := [host for host, heard in self._absent.items() if heard + _HEARD_MARGIN_S >= kept.kept_ns / SECOND]:
+        if hosts := [host for host, heard in self._absent.items() if heard + HEARD_MARGIN_S >= kept.kept_ns / SECOND]:
             # They may have seen the deletion. Of two directories made concurrently, theirs may win, and get the file.
             merged = [OPEN if self._above.was_deleted(one, kept) else one.access for one in levels]
             if (level := opened_level(before, merged, file)) is not None:

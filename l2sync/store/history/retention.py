@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import heapq
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -54,6 +54,14 @@ class Retention:
     @property
     def oldest(self) -> Kept | None:
         return next(iter(self._by_age), None)
+
+    def newest_first(self) -> Iterator[Kept]:
+        return reversed(self._by_age)
+
+    def of_path(self, path: TreePath) -> Iterable[Kept]:
+        """The series of a file."""
+        series = self._series.get((path, False, False)) or self._series.get((original_path(path), False, True))
+        return () if series is None else series.versions
 
     def add(self, kept: Kept) -> None:
         """Add the newest version."""

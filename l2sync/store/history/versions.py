@@ -55,6 +55,7 @@ from l2sync.store.private_area import STAGING_AREA as STAGING
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions
 from .kept import AREA, Kept
+from .kept_content import KeptContent
 from .opened_directories import former_access
 from .retention import Retention
 
@@ -127,6 +128,10 @@ class Versions:
         if self._known is None:
             self._known = Retention(_count(beneath))
         return self._known
+
+    def content(self, beneath: Beneath) -> KeptContent:
+        """What reads the content of the versions."""
+        return KeptContent(beneath, self._retention(beneath))
 
     def thin(self, beneath: Beneath, now_ns: int) -> None:
         """Remove expired versions, then more until the others are within the bound. Never raises OSError."""

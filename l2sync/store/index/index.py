@@ -32,7 +32,8 @@ from l2sync.store.owners.owner_map import OwnerMap
 from .database import Database
 from .index_rows import Change, SignedEntries, chunk_rows, short_hashes
 from .journal import Journal, Noted, unpack_all
-from .outbox import Outbox
+from .outbox import Batch, Outbox
+from .undo_log import ABSENT, After, Record, UndoLog
 
 _ONE_BY_ONE = 4
 """Up to this number, chunks are queried one by one."""
@@ -119,6 +120,7 @@ class Index(Database):
                 self.renew(None, 0)
                 self.set_meta("marker", secrets.token_hex(16))
             self.outbox = Outbox(self, self.meta("marker") or "")
+            self.undo_log = UndoLog(self, self.outbox)
             self._next_id = 1 + int(self._db.execute("SELECT coalesce(max(id), 0) FROM entry").fetchone()[0])
         except BaseException:
             self._db.close()
@@ -332,7 +334,8 @@ class Index(Database):
         old = known if known is not None else self.rows(signed.entries.paths)
         compared = compare_with_rows(signed.entries, old).unpacking_all_but(Relation.NEW, *SUPERSEDING)
         signed = signed._replace(entries=compared.entries)
-        change, changed = Change(), list[TreePath]()
+        change, changed, undo = Change(), list[TreePath](), Record()
+        is_filling, first_new = (silent or counter is None) and self.undo_log.is_filling, self._next_id
         for entry, sig in signed.exceptions():
             row, journaled = old.get(entry.path), noted.get(entry.path) if noted else None
             if isinstance(journaled, Noted) and journaled.entry is entry:
@@ -349,13 +352,20 @@ class Index(Database):
             change.add(number, entry, before)
             if not silent and looks_new(before, entry):
                 changed.append(entry.path)
+                after = After.MOVED_AWAY if entry.moved else After(entry.deleted)
+                undo.add(entry.path, ABSENT if row is None else row.packed, after, entry.host)
+            elif not silent and row is not None and entry.kind is Kind.DIR:
+                undo.add(entry.path, row.packed, After.SAME_DIRECTORY, entry.host)
             change.rows.append((number, entry.path, int(entry.kind), compact(packed), sig))
         if signed.entries.has_packed:
             files, unused = compared.packed(), count(self._next_id)
             numbers = [next(unused) if row is None else row.id for row in map(old.get, files.entries.paths)]
             self._next_id = next(unused)
             change.add_packed(numbers, files, compress(signed.signatures, compared.relations))
-            changed += () if silent else compress(files.entries.paths, files.having(_VISIBLE))
+            if not silent:
+                changed += (visible := files.select(files.having(_VISIBLE))).entries.paths
+                undo.add_packed(visible)
+        undo.size = sum(signed.entries.sizes)
         with self.transaction():
             if change.gone:
                 self._db.executemany("DELETE FROM chunk WHERE hash=? AND entry=? AND offset=?", change.gone)
@@ -368,12 +378,27 @@ class Index(Database):
                 self._set_counter(counter)
             if batch is not None:
                 self._db.execute("DELETE FROM journal WHERE batch=?", (batch,))
-            told = self.outbox.write(changed) if changed else None
-        if told is not None:
-            self.outbox.committed(told)
+            told = self._log(changed, None if is_filling and self._next_id > first_new else undo, counter is None)
+        self._logged(told)
         if self.blind:
             others = (entry.path for entry in signed.entries.exceptions if entry.kind is not Kind.FILE)
             self.set_blind(self.blind.difference(signed.signed_paths(), signed.entries.deleted_paths(), others))
+
+    def _log(self, changed: list[TreePath], undo: Record | None, by_commit: bool = False) -> Batch | None:
+        """Write outbox and undo log within a transaction. ``undo``: None if the tree's past is unknown up to now."""
+        self.undo_log.check()
+        told = self.outbox.write(changed) if changed else None
+        number = self.outbox.last if told is None else told.number
+        if undo is None:
+            self.undo_log.restart(number)
+        elif undo.paths:
+            self.undo_log.write(undo, number, by_commit)
+        return told
+
+    def _logged(self, told: Batch | None) -> None:
+        self.undo_log.committed()
+        if told is not None:
+            self.outbox.committed(told)
 
     def changed(self, digests: Mapping[TreePath, bytes]) -> set[TreePath]:
         """The paths whose entries have other digests than these. That of a path without an entry is all zeros."""
@@ -392,9 +417,10 @@ class Index(Database):
             self._db.executemany("DELETE FROM chunk WHERE hash=? AND entry=? AND offset=?", gone)
             self._db.executemany("DELETE FROM link WHERE label=? AND entry=?", links)
             self._db.executemany("DELETE FROM entry WHERE path=?", [(path,) for path in rows])
-            told = self.outbox.write(changed) if changed else None
-        if told is not None:
-            self.outbox.committed(told)
+            if changed:
+                self.undo_log.set_filling(True)
+            told = self._log(changed, None if changed else Record())
+        self._logged(told)
 
     def mend(self) -> int:
         """Delete the rows that can't be read, durably. Returns their number. Their paths are then scanned again.
@@ -419,6 +445,9 @@ class Index(Database):
                 self._db.executemany(f"DELETE FROM {table} WHERE {column}=?", bad)
             for table, number in noted:
                 self._db.execute(f"DELETE FROM {table} WHERE rowid=?", (number,))
+            if bad:
+                self.undo_log.set_filling(True)
+                self._log([], None)
         return len(bad) + len(noted)
 
     def _check_entry_format(self, unreadable: int) -> None:

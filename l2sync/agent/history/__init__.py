@@ -1,0 +1,1 @@
+"""The past of trees: deployments, the versions of the whole cluster, and point-in-time restores."""

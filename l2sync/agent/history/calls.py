@@ -1,0 +1,57 @@
+"""The calls by which agents ask each other about the past. Each names its tree by name and by tag."""
+
+from __future__ import annotations
+
+import msgspec
+
+from l2sync.store.history.kept_content import WantedChunk
+
+from .past import Past
+
+MAX_PAGE_SIZE = 4 << 20
+"""The bytes after which a reply ends. The caller asks for the rest."""
+TIMEOUT_S = 60.0
+
+
+class TreeCall(msgspec.Struct, frozen=True):
+    """``tag`` depends on the tree's options, so a host whose entries mean something else refuses."""
+
+    tree: str
+    tag: int
+
+
+class PastCall(TreeCall, frozen=True, tag="past"):
+    """The reply is a `PastPage` of the paths from ``start`` on. ``at_ms``: None for the path's `last_loss`."""
+
+    path: bytes
+    at_ms: int | None
+    start: bytes = b""
+
+
+class PastPage(msgspec.Struct, frozen=True):
+    """``rest``: where the next page starts; None after the last."""
+
+    past: Past
+    rest: bytes | None = None
+
+
+class VersionsCall(TreeCall, frozen=True, tag="versions"):
+    """The reply is a `VersionsPage` of the versions at and below a path that were kept at ``since_ns`` or later."""
+
+    path: bytes
+    since_ns: int
+
+
+class VersionsPage(msgspec.Struct, frozen=True):
+    """Path, ID, kind, size, modification time and time of keeping, oldest first. ``rest``: the next ``since_ns``."""
+
+    versions: list[tuple[bytes, str, str, int, int, int]]
+    rest: int | None = None
+
+
+class ChunksCall(TreeCall, frozen=True, tag="chunks"):
+    """The reply lists ``count`` bytes from ``skip`` on of each chunk; None for one that isn't kept."""
+
+    chunks: list[WantedChunk]
+    skip: int = 0
+    count: int = MAX_PAGE_SIZE

@@ -1,0 +1,178 @@
+"""What the hosts of a cluster know of one tree's past, gathered for one request."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import trio
+from msgspec.structs import replace
+
+from l2sync.agent.runtime.driver import Driver
+from l2sync.agent.runtime.peer_calls import CallFailed
+from l2sync.base.display_path import display_path
+from l2sync.modtree import InvalidPath, TreePath, ancestors, chunk_hash, covers, expand, tree_path, unpack_entry
+from l2sync.schema.requests import KeptVersion
+from l2sync.store.history.kept_content import WantedChunk
+from l2sync.store.index.undo_log import ABSENT, UNKNOWN
+
+from .calls import MAX_PAGE_SIZE, TIMEOUT_S, ChunksCall, PastCall, PastPage, VersionsCall, VersionsPage
+from .local import LocalHistory
+from .past import Past
+
+_MAX_PAGES = 128
+_MIN_WINDOW = 128 << 10
+"""The bytes of the first request for content. They double while replies take less than `_QUICK_S`, and else halve."""
+_QUICK_S = 0.5
+_MAX_REQUEST = 512 << 10
+Sink = Callable[[str, list[tuple[int, bytes]]], Awaitable[None]]
+"""Takes chunks that a host has, each with its number."""
+
+
+class ClusterHistory:
+    """Asks this host and its peers. ``absent``: the hosts that are away or don't sync the tree."""
+
+    def __init__(self, driver: Driver, local: LocalHistory, tree: str, absent: Mapping[str, float]) -> None:
+        self._calls, self._local = driver.peer_calls, local
+        ctx, shared = driver.node.ctx, driver.node.trees[tree]
+        self._tree = tree, shared.tag
+        self.own_name = ctx.name
+        peers = sorted((peer for peer, _ in ctx.sharing(shared)), key=lambda peer: (peer.far, peer.name))
+        self._hosts = [ctx.name, *(peer.name for peer in peers)]
+        self._failures = dict.fromkeys(absent.keys() - self._hosts, "it is away or paused")
+        self._windows = dict.fromkeys(self._hosts, _MIN_WINDOW) | {ctx.name: MAX_PAGE_SIZE}
+
+    def warnings(self) -> list[str]:
+        """Sentences on the hosts that could not be asked."""
+        return [f"the versions on {host} are not known: {reason}" for host, reason in sorted(self._failures.items())]
+
+    async def past(self, path: TreePath, at_ms: int | None, hosts: Sequence[str] = ()) -> Past:
+        """The history of the first of these hosts (none: all, this one first) that was present. Raises CallFailed."""
+        call, reasons, fallback = PastCall(*self._tree, path, at_ms), list[str](), None
+        for host in hosts or self._hosts:
+            try:
+                past = await (self._local.past(call) if host == self.own_name else self._past_on(host, call))
+            except CallFailed as error:
+                reasons.append(f"{host}: {error}")
+                continue
+            if not past.was_away:
+                return past
+            fallback = fallback or past
+        if fallback is None:
+            raise CallFailed("; ".join(reasons))
+        return fallback
+
+    async def _past_on(self, host: str, call: PastCall) -> Past:
+        whole = None
+        for _ in range(_MAX_PAGES):
+            page = await self._calls.call(host, call, PastPage, TIMEOUT_S)
+            await trio.to_thread.run_sync(_check, page.past, TreePath(call.path))
+            whole = whole or page.past
+            whole.images |= page.past.images
+            whole.remade |= page.past.remade
+            if page.rest is None:
+                return whole
+            call = replace(call, at_ms=whole.at_ms, start=page.rest)
+        raise CallFailed("its history is too long")
+
+    async def versions(self, root: Path, path: TreePath, since: float) -> list[KeptVersion]:
+        """The versions on all hosts, each with its one host. Those of this host come first."""
+        found = {host: list[KeptVersion]() for host in self._hosts}
+
+        async def ask(host: str) -> None:
+            call = VersionsCall(*self._tree, path, int(min(max(since, 0), 9e9) * 1e9))
+            remote = partial(self._calls.call, host, reply=VersionsPage, timeout_s=TIMEOUT_S)
+            try:
+                for _ in range(_MAX_PAGES):
+                    page = await (self._local.versions(call) if host == self.own_name else remote(call))
+                    where = self._tree[0], str(root)
+                    found[host] += (KeptVersion(*where, display_path(one[0]), *one, (host,)) for one in page.versions)
+                    if page.rest is None:
+                        return
+                    call = replace(call, since_ns=page.rest)
+            except CallFailed as error:
+                self._failures[host] = str(error)
+
+        async with trio.open_nursery() as nursery:
+            for host in self._hosts:
+                nursery.start_soon(ask, host)
+        return [one for some in found.values() for one in some]
+
+    async def fetch(self, chunks: Mapping[int, WantedChunk], sink: Sink, probe: bool = False) -> None:
+        """Pass each chunk that any host keeps to ``sink``. ``probe``: only find the hosts, and pass no content."""
+        missing = dict(chunks)
+        for host in self._hosts:
+            queue = list(missing)[::-1]
+            while queue and host not in self._failures:
+                numbers = _take(queue, missing, 8 * MAX_PAGE_SIZE if probe else self._windows[host])
+                try:
+                    found = await self._read(host, [missing[number] for number in numbers], probe)
+                except CallFailed as error:
+                    self._failures[host] = str(error)
+                    break
+                arrived = [(number, data) for number, data in zip(numbers, found, strict=True) if data is not None]
+                for number, _ in arrived:
+                    del missing[number]
+                if arrived:
+                    await sink(host, arrived)
+
+    async def _read(self, host: str, wanted: list[WantedChunk], probe: bool) -> list[bytes | None]:
+        """Raises CallFailed."""
+        length = 0 if probe else max([one.length for one in wanted])
+        if host == self.own_name:
+            return await self._local.chunks(ChunksCall(*self._tree, wanted, 0, length))
+        began, parts = trio.current_time(), list[list[bytes | None]]()
+        for skip in range(0, length or 1, MAX_PAGE_SIZE):
+            call = ChunksCall(*self._tree, wanted, skip, min(length, MAX_PAGE_SIZE))
+            parts.append(await self._calls.call(host, call, list[bytes | None], TIMEOUT_S))
+            if len(parts[-1]) != len(wanted):
+                raise CallFailed("its reply is malformed")
+        if probe:
+            return parts[0]
+        window = self._windows[host] * 2 if trio.current_time() - began < _QUICK_S else self._windows[host] // 2
+        self._windows[host] = min(max(window, _MIN_WINDOW), MAX_PAGE_SIZE)
+        found = parts[0] if len(parts) == 1 else [b"".join(part[0] or b"" for part in parts)]
+        return [
+            data if data and chunk_hash(data) == one.hash else None for one, data in zip(wanted, found, strict=True)
+        ]
+
+
+def merged_versions(versions: list[KeptVersion]) -> list[KeptVersion]:
+    """One item for each version that several hosts keep, with the ID of the first. Oldest first."""
+    alike = dict[tuple[object, ...], list[KeptVersion]]()
+    for one in versions:
+        some = alike.setdefault((one.tree, one.path_base64, one.kind, one.size, one.mtime_ns), [])
+        others = [at for at, other in enumerate(some) if one.hosts[0] not in other.hosts]
+        if others:
+            at = min(others, key=lambda at: abs(some[at].kept_ns - one.kept_ns))
+            some[at] = replace(some[at], hosts=some[at].hosts + one.hosts)
+        else:
+            some.append(one)
+    return sorted((one for some in alike.values() for one in some), key=lambda one: (one.kept_ns, one.path_base64))
+
+
+def _take(queue: list[int], chunks: Mapping[int, WantedChunk], limit: int) -> list[int]:
+    """Pop the numbers for one request: at least one, and no more than have ``limit`` bytes."""
+    taken, size, request = list[int](), 0, 0
+    while queue:
+        size, request = size + chunks[queue[-1]].length, request + len(chunks[queue[-1]].path) + 80
+        if taken and (size > limit or request > _MAX_REQUEST):
+            break
+        taken.append(queue.pop())
+    return taken
+
+
+def _check(past: Past, top: TreePath) -> None:
+    """Raise CallFailed unless a peer's before-images are sound, and concern only the path that was asked for."""
+    above = set(ancestors(top))
+
+    def is_sound(path: TreePath, image: bytes) -> bool:
+        is_wanted = covers(top, tree_path(path)) or path in above
+        return is_wanted and (image in (ABSENT, UNKNOWN) or unpack_entry(expand(image))[0].path == path)
+
+    with suppress(ValueError, InvalidPath):
+        if 0 <= past.at_ms < 9e12 and all(is_sound(*one) for one in past.images.items()):
+            return
+    raise CallFailed("its reply is malformed")

@@ -1,0 +1,134 @@
+"""This host's knowledge of the past, for its own users and for peers."""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import TypeVar
+
+import trio
+from msgspec.structs import replace
+
+from l2sync.agent.runtime.driver import Driver
+from l2sync.agent.runtime.peer_calls import CallFailed
+from l2sync.agent.runtime.tree_executor import TreeExecutor
+from l2sync.base.error_text import reason_of
+from l2sync.modtree import InvalidPath, Kind, TreePath, tree_path
+from l2sync.modtree.chunk_lengths import MOST_CHUNK
+from l2sync.modtree.codec import KIND_AT
+from l2sync.schema.history import Deployment
+from l2sync.schema.wording import date_time
+from l2sync.store import Paused
+from l2sync.store.index.undo_log import LogRow
+
+from .calls import MAX_PAGE_SIZE, ChunksCall, PastCall, PastPage, TreeCall, VersionsCall, VersionsPage
+from .deployments import deployments
+from .past import OutOfReach, Past, last_loss, past_of
+
+_T = TypeVar("_T")
+_MAX_THREADS = 4
+_ERRORS = (Paused, OSError, ValueError, InvalidPath, sqlite3.Error)
+
+
+class LocalHistory:
+    """Reads undo logs and kept versions. Methods raise CallFailed. ``max_rate``: bytes per second for content."""
+
+    def __init__(self, driver: Driver, max_rate: Callable[[], int | None]) -> None:
+        self._driver, self._max_rate = driver, max_rate
+        self._threads, self._pacing = trio.CapacityLimiter(_MAX_THREADS), trio.Lock()
+        driver.peer_calls.serve(PastCall, self._past_page)
+        driver.peer_calls.serve(VersionsCall, self.versions)
+        driver.peer_calls.serve(ChunksCall, self._paced_chunks)
+
+    def _executor(self, call: TreeCall) -> TreeExecutor:
+        shared = self._driver.node.trees.get(call.tree)
+        if shared is None or shared.tag != call.tag:
+            raise CallFailed("it lacks this tree, or has other options for it")
+        return self._driver.tree_executors[call.tree]
+
+    async def _in_thread(self, work: Callable[[], _T]) -> _T:
+        try:
+            return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=self._threads)
+        except _ERRORS as error:
+            raise CallFailed(reason_of(error)) from None
+        except OutOfReach as error:
+            raise CallFailed(f"its history begins at {date_time((error.first_ms + 1000) * 1_000_000)}") from None
+
+    async def deployments(self, tree: str, top: TreePath, since: float, limit: int) -> list[Deployment]:
+        """The last deployments at and below a path, newest first."""
+        rows = _rows(self._driver.tree_executors[tree])
+        return await self._in_thread(lambda: list(islice(deployments(rows, tree, top, since * 1000), limit)))
+
+    async def past(self, call: PastCall) -> Past:
+        """The whole result of a `PastCall`."""
+        executor = self._executor(call)
+
+        def read() -> Past:
+            path = tree_path(call.path)
+            if (at_ms := last_loss(_rows(executor), path) if call.at_ms is None else call.at_ms) is None:
+                raise CallFailed("its history has no earlier state of this path")
+            return past_of(_rows(executor), path, at_ms)
+
+        return await self._in_thread(read)
+
+    async def _past_page(self, call: PastCall) -> PastPage:
+        past, images, size = await self.past(call), dict[TreePath, bytes](), 0
+        image = past.images.get(TreePath(call.path), b"")
+        if self._executor(call).store.ignore_rules.exclude and (len(image) <= KIND_AT or image[KIND_AT] != Kind.FILE):
+            raise CallFailed("it has only a part of the tree")
+        for path in await self._in_thread(lambda: sorted(path for path in past.images if path >= call.start)):
+            size += 2 * len(path) + len(past.images[path])
+            if size > MAX_PAGE_SIZE and images:
+                return PastPage(replace(past, images=images, remade=past.remade & images.keys()), path)
+            images[path] = past.images[path]
+        return PastPage(replace(past, images=images, remade=past.remade & images.keys()))
+
+    async def versions(self, call: VersionsCall) -> VersionsPage:
+        """The reply to a `VersionsCall`."""
+        history = self._executor(call).store.history
+
+        def read() -> VersionsPage:
+            page, size = VersionsPage([]), 0
+            for kept in history.versions(tree_path(call.path)):
+                if size > MAX_PAGE_SIZE and kept.kept_ns > page.versions[-1][-1]:
+                    return replace(page, rest=kept.kept_ns)
+                if kept.kept_ns >= call.since_ns:
+                    numbers = kept.size, clamped(kept.mtime_ns), kept.kept_ns
+                    page.versions.append((kept.path, os.fsdecode(kept.id), kept.kind.name.lower(), *numbers))
+                    size += len(kept.path) + 128
+            return page
+
+        return await self._in_thread(read)
+
+    async def chunks(self, call: ChunksCall) -> list[bytes | None]:
+        """The reply to a `ChunksCall`."""
+        executor = self._executor(call)
+        if sum([abs(one.length) for one in call.chunks]) > MOST_CHUNK:
+            raise CallFailed("too much content was asked for at once")
+        try:
+            found = await executor.worker.run(lambda: executor.store.history.read_chunks(call.chunks))
+        except _ERRORS as error:
+            raise CallFailed(reason_of(error)) from None
+        return [data and data[call.skip : call.skip + call.count] for data in found]
+
+    async def _paced_chunks(self, call: ChunksCall) -> list[bytes | None]:
+        found = await self.chunks(call)
+        if rate := self._max_rate():
+            async with self._pacing:
+                await trio.sleep(sum(map(len, filter(None, found))) / rate)
+        return found
+
+
+def clamped(mtime_ns: int) -> int:
+    """The nearest time that MessagePack can carry."""
+    return max(-(1 << 63), min(mtime_ns, 1 << 63))
+
+
+def _rows(executor: TreeExecutor) -> Iterator[LogRow]:
+    """The rows of a tree's undo log, newest first, for a thread of trio. The tree's work goes on between pages."""
+    log, before = executor.store.index.undo_log, None
+    while page := trio.from_thread.run(executor.worker.run, lambda: log.page(before)):  # noqa: B023
+        yield from page
+        before = page[-1].number
