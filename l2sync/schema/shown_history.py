@@ -59,13 +59,6 @@ class ShownPlan(msgspec.Struct, frozen=True):
     started: float
 
 
-class ClusterVersions(msgspec.Struct, frozen=True):
-    """Kept versions, oldest first. ``warnings`` name the nodes that could not be asked."""
-
-    versions: list[KeptVersion]
-    warnings: list[str]
-
-
 def shown_deployment(one: Deployment) -> ShownDeployment:
     directory, paths = (display_path(one.directory), one.directory), tuple(map(display_path, one.paths))
     return ShownDeployment(one.tree, one.author, one.first_ms, one.last_ms, *directory, one.counts, paths)

@@ -106,8 +106,7 @@ def test_a_deployment_is_undone_and_so_is_that(site, host):
     preview = json.loads(site.restore(before, "--dry-run", "--json", host=host).stdout)
     assert site.state() == bad and not preview["applied"] and not preview["failed"]
     steps = {one["path"].partition("/")[2]: (one["action"], one["source"]) for one in preview["steps"]}
-    keeper = site.agents[1].host.name
-    assert (steps["p1.php"], steps["p30.php"]) == (("replace", keeper), ("create", keeper))
+    assert (steps["p1.php"], steps["p30.php"]) == (("replace", "web1"), ("create", "web1"))
     assert (steps["added.php"], steps["owned"]) == (("delete", ""), ("attributes", ""))
     done = site.restore(before, host=host)
     assert site.state() == good and (site.agents[0].tree / "first").read_text() == "outside\n"
@@ -212,9 +211,9 @@ def test_a_deleted_directory_comes_back_with_what_its_deletion_took(site, host):
 def test_versions_of_other_hosts_are_listed_and_restored(site):
     for text in "123":
         site.run(f"echo $PWD {text} | tee f > g")
-    a, b, c = site.agents
+    a = site.agents[0]
     first, _ = json.loads(a.ask("versions", f"www:{site.name}/f", "--json").stdout)
-    assert first["hosts"] == [b.host.name, c.host.name] and b.host.name in a.ask("versions", f"www:{site.name}").stdout
+    assert first["hosts"] == ["web1", "web2"] and "web1" in a.ask("versions", f"www:{site.name}").stdout
     assert a.ask("restore", f"www:{site.name}/f", "--version", first["id"]).returncode == 0
     assert a.ask("restore", f"www:{site.name}/g").returncode == 0
     site.flush(0)
@@ -256,7 +255,7 @@ def test_a_host_that_was_away_restores_what_it_never_had(site, how):
     site.agents[2].end(how)
     before, good = site.run("echo $PWD 2 > f"), site.state()
     site.run("echo 3 > f; touch g")
-    assert f"{site.agents[2].host.name} are not known" in site.agents[0].ask("versions").stderr
+    assert "web2 are not known" in site.agents[0].ask("versions").stderr
     site.agents[2].start()
     site.cluster.settle()
     site.restore(before, host=2)
