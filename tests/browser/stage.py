@@ -9,6 +9,8 @@ from itertools import cycle, islice
 import msgspec
 from msgspec.structs import replace
 
+from l2sync.schema.browse import ConflictContentQuery, FileContent
+from l2sync.schema.history import Deployment, DeploymentsQuery, RestoreBeforeQuery, RestorePlan, RestoreStep
 from l2sync.schema.path_report import Explanation, NodeAccount, VersionInfo
 from l2sync.schema.quorum import (
     LeaseInfo,
@@ -31,7 +33,7 @@ from l2sync.schema.requests import (
     VersionsQuery,
     WhyQuery,
 )
-from l2sync.schema.status import FailureInfo, PeerInfo
+from l2sync.schema.status import FailureInfo, LackInfo, PeerInfo, PendingFileInfo, ProgressInfo
 from l2sync.schema.workloads import DECLARED, LAST_RUN, LOCK, Run, Workload
 from tests.unit.cli import screens
 
@@ -66,6 +68,21 @@ FULL = replace(
     failing_count=2,
     disk_free=GIB // 100,
 )
+RECEIVING = replace(
+    WWW,
+    state="syncing",
+    conflicts=0,
+    progress=ProgressInfo(160 << 20, 800 << 20, 3_900_000, 172),
+    lacks=tuple(LackInfo(name, "web2", 16, 640 << 20) for name in ("web1", "web3")),
+    up_to_date=("web2",),
+    pending_files=tuple(
+        PendingFileInfo(f"video/{n}.mp4", 40 << 20, "web2", "queued" if n > 7 else "receiving") for n in range(5, 21)
+    ),
+)
+TRANSFER = screens.status(
+    (replace(PEERS[0], in_sync=False), replace(PEERS[1], trees_in_sync=("www",))), (RECEIVING,), "www: receiving"
+)
+"""This host and web3 have equal trees, and both lack the files of web2."""
 
 
 def fill(agent: ScriptedAgent) -> None:
@@ -83,6 +100,22 @@ def fill(agent: ScriptedAgent) -> None:
     agent.answers[LocksQuery] = LocksInfo(locks[-1:], 1)
     agent.answers[WhyQuery] = _why(now)
     agent.answers[VersionsQuery] = [_version(now, days) for days in (3, 2, 1)]
+    page = b"<h1>Our new shop</h1>\n<p>We open on %s.</p>\n<p>Come and see!</p>\n"
+    agent.answers[ConflictContentQuery] = [FileContent(content=page % day) for day in (b"1 March", b"8 March")]
+    _fill_history(agent, now // 10**6)
+
+
+def _fill_history(agent: ScriptedAgent, now_ms: int) -> None:
+    paths = tuple(name.encode() for name in _FILES)
+    first, second, third = (now_ms - ago_s * 1000 for ago_s in (90_210, 7305, 240))
+    agent.answers[DeploymentsQuery] = [
+        Deployment("www", "web1", first, first, b"", {"changed": 212, "added": 14}, paths),
+        Deployment("www", "web3", second, second, b"news/2027", {"added": 1}, paths[2:3]),
+        Deployment("www", "web1", third, third, b"", {"changed": 5, "added": 1, "deleted": 1}, paths),
+    ]
+    steps = [RestoreStep(path, "replace", "file", 700 * len(path), "web2") for path in paths[:5]]
+    steps += [RestoreStep(paths[5], "delete", "file"), RestoreStep(paths[6], "create", "file", 68, "web2")]
+    agent.answers[RestoreBeforeQuery] = RestorePlan("www", b"", third / 1000, "1", tuple(steps))
 
 
 def _workloads(now: int) -> Iterator[SettingInfo]:

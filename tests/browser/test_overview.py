@@ -15,11 +15,12 @@ from l2sync.cli.status.monitoring import Level, judged
 from l2sync.modtree import Entry, Kind, TreePath
 from l2sync.schema.queues import QueueInfo
 from l2sync.schema.requests import ChangeRecord, ChangesTold, LogQuery
-from l2sync.schema.status import ExcludedInfo, ProblemInfo, Status, WorkloadState
+from l2sync.schema.status import ExcludedInfo, ProblemInfo, ProgressInfo, Status, WorkloadState
 from tests.unit.cli import screens
 
 from .browsing import PAGE, assert_usable_by_all, watched_page
 from .scripted import ScriptedAgent
+from .stage import RECEIVING, TRANSFER
 from .test_situations import FAILING, SITUATIONS, now
 
 pytestmark = [pytest.mark.slow, pytest.mark.root]
@@ -154,3 +155,18 @@ def test_the_unfolded_log_of_an_older_agent_is_folded_with_its_renames(agent: Sc
     agent.answers[LogQuery] = lambda query: ChangesTold(tuple(changes) if query.after is None else (), 4)
     tab.goto(f"{PAGE}#changes")
     expect(tab.get_by_role("main").get_by_role("listitem")).to_have_text([re.compile("feed 4 changes")])
+
+
+def test_a_host_that_lacks_the_same_as_this_one_is_not_green(agent: ScriptedAgent, tab: Page) -> None:
+    agent.tell(now(TRANSFER))
+    tab.goto(PAGE)
+    expect(tab.get_by_role("heading", level=1)).to_have_text("Syncing: 20 %, 2 min 52 s left")
+    expect(tab.get_by_role("region", name="Trees")).to_contain_text("web1 and web3 lack 16 changes from web2")
+    green = tab.locator("#hosts li:has(img[src*=good]) strong")
+    expect(green).to_have_text(["web2"])
+    # A sender with 0.2.0 tells neither the whole size nor who lacks it
+    unknown = replace(RECEIVING, lacks=(), up_to_date=(), progress=ProgressInfo(10, 20, lower_bound=True))
+    agent.tell(now(replace(TRANSFER, trees=(unknown,))))
+    expect(tab.get_by_role("heading", level=1)).to_have_text("Syncing")
+    expect(tab.get_by_role("region", name="Trees")).to_contain_text("10 B of at least 20 B")
+    expect(green).to_have_count(0)

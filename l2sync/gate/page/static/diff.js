@@ -4,7 +4,7 @@ import { load } from "./actions.js";
 import { command, quotePlace } from "./commands.js";
 import { h } from "./dom.js";
 import { placeholder } from "./parts.js";
-import { isAdmin, state, update } from "./state.js";
+import { state, update } from "./state.js";
 import { count } from "./words.js";
 
 const LINE_CLASSES = { "+": "added", "-": "deleted", "@": "hunk", "\\": "hunk" };
@@ -29,11 +29,11 @@ export function toggleDiff(copy) {
 export function loadDiff() {
   if (!state.compared) return;
   const { tree, path_base64 } = state.compared;
-  if (isAdmin()) load("diff", `/conflicts/diff?${new URLSearchParams({ tree, path_base64 })}`);
-  else update({ diff: { content: "role", attributes: [], lines: [] } });
+  load("diff", `/conflicts/diff?${new URLSearchParams({ tree, path_base64 })}`);
 }
 
-export function diffPart(copy, diff) {
+export function diffPart(copy, reply) {
+  const diff = reply?.status === 403 ? { content: "role", attributes: [], lines: [] } : reply;
   return h("div", { class: "diff" }, placeholder(diff, "Comparing") ?? differences(copy, diff));
 }
 

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { mark, part, showMore } from "./parts.js";
-import { isPausedByUser, lackOf, localTone, stateOf, TONES } from "./situation.js";
+import { exclusionOf, isPausedByUser, lackOf, localTone, stateOf, TONES } from "./situation.js";
 import { update } from "./state.js";
 import { amount, count, moment } from "./words.js";
 
@@ -18,7 +18,7 @@ export function hostsPart({ status, allHosts }) {
     TONES.indexOf(other.tone) - TONES.indexOf(one.tone) || isUnusual(other) - isUnusual(one) || one.name.localeCompare(other.name, "en", { numeric: true });
   const others = [...peers, ...absent].map((peer) => peerSummary(status, peer)).sort(order);
   const shown = allHosts ? others : others.slice(0, MAX_HOSTS);
-  const trees = status.trees.map((tree) => ({ name: tree.name, ...treeHere(status, tree) }));
+  const trees = status.trees.map((tree) => treeSummary(tree, node.name, treeHere(status, tree)));
   const self = { name: node.name, tone: worstTone(trees), text: "this host", since: node.since, version: node.version, trees };
   const rows = [self, ...shown].map((host) => row(host, status.trees.length));
   const more = showMore(others.length - shown.length, "host", () => update({ allHosts: true }));
@@ -38,9 +38,13 @@ function peerSummary(status, peer) {
     const trees = had.map((tree) => ({ name: tree, tone: "wait", text: "unreachable" }));
     return { ...common, tone: "warn", text: peer.state, since: peer.since, trees };
   }
-  const trees = status.trees.map((tree) => ({ name: tree.name, ...treeOnPeer(tree, peer) }));
+  const trees = status.trees.map((tree) => treeSummary(tree, name, treeOnPeer(tree, peer)));
   const state = peer.owed_bytes && !status.trees.some((tree) => lackOf(tree, name)) ? { text: `lacks ${amount(peer.owed_bytes)}` } : { text: "online", since: peer.since };
   return { ...common, ...state, tone: worstTone(trees), trees, rtt: peer.rtt_ms };
+}
+
+function treeSummary(tree, host, { tone, text }) {
+  return { name: tree.name, tone, text: [text, exclusionOf(tree, host)].filter(Boolean).join(", ") };
 }
 
 function treeHere(status, tree) {

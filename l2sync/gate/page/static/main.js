@@ -24,7 +24,7 @@ import { since } from "./words.js";
 const VIEWS = {
   overview: { title: "Overview", draw: overview },
   conflicts: { title: "Conflicts", draw: conflictsView, load: loadConflictsAndDiff, follow: () => state.compared && loadConflictsAndDiff() },
-  find: { title: "Find a file", draw: findView, load: loadFind },
+  find: { title: "Find", suffix: " a file", draw: findView, load: loadFind },
   history: { title: "History", draw: historyView, load: loadHistory, follow: loadHistory },
   restore: { under: "history", draw: restoreView, load: loadPlan },
   changes: { title: "Changes", draw: changesView },
@@ -105,8 +105,8 @@ function menu() {
   const conflicts = state.status.trees.reduce((sum, tree) => sum + tree.conflicts, 0);
   const current = VIEWS[state.view].under ?? state.view;
   const tabs = Object.entries(VIEWS).filter(([, view]) => view.title);
-  const links = tabs.map(([name, { title }]) =>
-    h("a", { href: `#${name}`, "aria-current": name === current && "page" }, title, name === "conflicts" && conflicts > 0 && h("span", { class: "count" }, conflicts > MAX_BADGE ? `${MAX_BADGE}+` : conflicts)),
+  const links = tabs.map(([name, { title, suffix }]) =>
+    h("a", { href: `#${name}`, "aria-current": name === current && "page", "aria-label": suffix && title + suffix }, title, suffix && h("span", { class: "suffix" }, suffix), name === "conflicts" && conflicts > 0 && h("span", { class: "count" }, conflicts > MAX_BADGE ? `${MAX_BADGE}+` : conflicts)),
   );
   return h("nav", { "aria-label": "Views" }, links);
 }

@@ -11,7 +11,7 @@ import { queuesPart } from "./queues.js";
 import { quorumPart } from "./quorum.js";
 import { segmentsPart } from "./segments.js";
 import { lookOf } from "./severity.js";
-import { isPausedByUser, isStuck, localTone, missingText, ofAll, pausedOn, reasonsOf, stateOf } from "./situation.js";
+import { exclusionOf, isPausedByUser, isStuck, localTone, missingText, ofAll, pausedOn, reasonsOf, stateOf } from "./situation.js";
 import { mayOperate, update } from "./state.js";
 import { transfers } from "./transfers.js";
 import { amount, count, names } from "./words.js";
@@ -68,6 +68,7 @@ function treeRow(status, tree) {
   const sentences = stuck || paused || tree.held.length || tree.lacks?.length ? [] : reasonsOf(status, tree);
   const size = `${count(tree.entries, "entry", "entries")}, ${amount(tree.bytes)}`;
   const free = tree.disk_size ? `${amount(tree.disk_free)} free` : "";
+  const exclusion = exclusionOf(tree, status.node.name);
   const way = { receive: "only receives changes", send: "only sends changes" }[tree.direction];
   return h(
     "li",
@@ -76,6 +77,7 @@ function treeRow(status, tree) {
     mayOperate() && pauseButton(tree),
     h("p", { class: "facts" }, h("code", {}, tree.path), way && h("span", {}, way), h("span", { class: "end" }, [size, free].filter(Boolean).join(", "))),
     tree.missing_on?.length ? h("p", { class: "facts" }, `On ${ofAll(status, tree.hosts)}: ${missingText(tree, "it")}`) : null,
+    exclusion && h("p", { class: "facts" }, `This host has a part, ${exclusion}`),
     transfers(tree),
     sentences.map((line) => h("p", { class: "facts" }, line)),
   );

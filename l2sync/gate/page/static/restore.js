@@ -68,11 +68,11 @@ function caveats({ counts: { failed }, warnings }) {
 
 function row(step, tense) {
   const action = ACTIONS[step.action];
-  const facts = [step.kind === "file" ? step.size > 0 && amount(step.size) : step.kind, step.source && `from ${step.source}`];
+  const facts = [step.kind === "file" ? step.size > 0 && amount(step.size) : step.kind, step.detail, step.source && `from ${step.source}`];
   return h(
     "li",
     { key: `${step.action} ${step.path_base64}` },
-    h("span", { class: `kind ${action.kind}` }, action[tense]),
+    h("span", { class: step.error ? "dim" : `kind ${action.kind}` }, action[tense]),
     h("bdi", {}, step.path || "/"),
     step.error ? h("span", { class: "error" }, step.error) : h("span", { class: "dim" }, facts.filter(Boolean).join(", ")),
   );

@@ -1,7 +1,7 @@
 // What the status comes to: one sentence that tells whether all is in sync, one that tells why not, and a tone.
 
 import { isLongAway, lookOf, Severity, severityOf } from "./severity.js";
-import { amount, count, moment, names, since, span } from "./words.js";
+import { amount, count, moment, names, since, timeLeft } from "./words.js";
 
 /** Tones, from calm to alarming. Each has an image, which is also the icon of the browser's tab. */
 export const TONES = ["good", "busy", "warn", "bad"];
@@ -123,17 +123,23 @@ export function reasonsOf(status, tree) {
 }
 
 /** What a host lacks of a tree, such as "20 changes (750.0 MiB) from web1"; empty if nothing is known. */
-export function lackOf(tree, host) {
+export function lackOf(tree, host, withSize = true) {
   const lacks = (tree.lacks ?? []).filter((one) => one.node === host);
   if (!lacks.length) return "";
   const [entries, bytes] = ["entries", "bytes"].map((key) => lacks.reduce((sum, one) => sum + one[key], 0));
   const changes = entries ? `${lacks.some((one) => one.lower_bound) ? "at least " : ""}${count(entries, "change")}` : "changes";
-  return `${changes}${bytes ? ` (${amount(bytes)})` : ""} from ${names(lacks.map((one) => one.source))}`;
+  return `${changes}${withSize && bytes ? ` (${amount(bytes)})` : ""} from ${names(lacks.map((one) => one.source))}`;
 }
 
-/** Who lacks what: one sentence for all hosts that lack the same. */
+/** What a partial host leaves out of a tree, such as "without media/"; empty if it has all. */
+export function exclusionOf(tree, host) {
+  if (!Object.hasOwn(tree.partial_hosts ?? {}, host)) return "";
+  return `without ${names(tree.partial_hosts[host]) || "some paths"}`;
+}
+
+/** Who lacks what: one sentence for all hosts that lack the same changes. */
 export function lackSentences(tree) {
-  const groups = Map.groupBy(new Set(tree.lacks?.map((one) => one.node)), (host) => lackOf(tree, host));
+  const groups = Map.groupBy(new Set(tree.lacks?.map((one) => one.node)), (host) => lackOf(tree, host, false));
   return [...groups].map(([what, hosts]) => `${names(hosts)} ${hosts.length === 1 ? "lacks" : "lack"} ${what}`);
 }
 
@@ -166,7 +172,7 @@ function busy(status) {
   const known = !moving.some((tree) => tree.progress.lower_bound);
   const left = known ? Math.max(...moving.map((tree) => tree.progress.left_s ?? -1), -1) : -1;
   const share = known && total ? `: ${Math.floor((100 * done) / total)} %` : "";
-  const headline = `Syncing${share}${left >= 0 ? `, ${span(left)} left` : ""}`;
+  const headline = `Syncing${share}${left >= 0 ? `, ${timeLeft(left)}` : ""}`;
   const lacks = status.trees.flatMap((tree) => lackSentences(tree).map((line) => `${tree.name}: ${line}`));
   const why = (lacks.length ? lacks : status.reasons).slice(0, 2).join("; ");
   return { tone: "busy", headline, lead: [why, awayText(status)].filter(Boolean).join(". ") };

@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { showMore } from "./parts.js";
 import { lackSentences } from "./situation.js";
 import { state, update } from "./state.js";
-import { amount, span } from "./words.js";
+import { amount, timeLeft } from "./words.js";
 
 const MAX_FILES = 5;
 const MAX_SENTENCES = 5;
@@ -20,7 +20,7 @@ export function transfers(tree) {
 function progress(tree) {
   const { done, total, rate, left_s: left, lower_bound: atLeast } = tree.progress;
   const speed = rate ? `, ${(rate / 1e6).toFixed(rate < 1e7 ? 1 : 0)} MB/s` : "";
-  const rest = left === null ? "" : `, ${span(left)} left`;
+  const rest = left === null ? "" : `, ${timeLeft(left)}`;
   return h(
     "div",
     { class: "progress" },

@@ -25,6 +25,12 @@ export function span(seconds) {
   return seconds < 172_800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86400)} days`;
 }
 
+/** The time that a transfer still takes. `span` would round 179 s down by a third. */
+export function timeLeft(seconds) {
+  if (seconds >= 7200) return `${(seconds / 3600).toFixed(1)} h left`;
+  return seconds >= 120 && seconds < 600 ? `${span(seconds)} ${seconds % 60} s left` : `${span(seconds)} left`;
+}
+
 /** How long ago a time was (seconds since 1970). */
 export function since(at) {
   return span(Date.now() / 1000 - at);
