@@ -60,6 +60,7 @@ def apply_config(running: NodeRuntime, old: Config, new: Config) -> None:
     running.enrol(new)
     running.control_service.hook_reports.configure(len(new.hooks))
     running.gate_watch.configure(new)
+    running.control_service.trees.configure(new)
     for before, tree in zip(old.trees, new.trees, strict=True):
         if tree == before and new.cluster.key_file == old.cluster.key_file:
             continue

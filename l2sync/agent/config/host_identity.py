@@ -46,7 +46,8 @@ def identity_faults(config: Config) -> Iterator[Fault]:
         reason = f"it contains files of this host's identity: {_listed(found)}"
         remedy = (
             "set a directory that all hosts share (such as /etc/nginx, not /etc), add these files to ignore, "
-            "or allow it: allow_identity = true (l2sync init --allow-identity)"
+            "or allow it: allow_identity = true "
+            "(l2sync init --allow-identity, l2sync tree add --set allow_identity=true)"
         )
         yield Fault(config.file, f"tree[{number}].path", reason, remedy)
 

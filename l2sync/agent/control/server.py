@@ -329,9 +329,9 @@ class _Conversation:
         if (forbidden := rights_refusal(query, self._rights)) is not None:
             return forbidden
         if isinstance(query, StatusQuery):
-            if (control_service := self._server.control_service) is None:
-                return failure("starting" if self._server.soon else "waiting", self._server.why)
-            return success(control_service.status())
+            service = self._server.control_service
+            reply = None if service is None else await self._server.ask(service, query, [])
+            return reply or failure("starting" if self._server.soon else "waiting", self._server.why)
         if isinstance(query, HooksQuery) and not self._is_root:
             return failure("refused", "only root can tell what the hooks do")
         with trio.CancelScope() as self._busy:

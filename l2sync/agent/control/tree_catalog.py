@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 
@@ -13,10 +13,11 @@ from msgspec.structs import replace
 
 from l2sync.agent.config.file import MAX_TREES, Config
 from l2sync.agent.config.root_attributes import root_attributes
+from l2sync.agent.config.tree_settings import shared_options
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.cluster import Peer
-from l2sync.frames import TreeOption, tree_tag
+from l2sync.frames import NO_OPTIONS, TreeOption, tree_tag
 from l2sync.frames.ping_extensions import is_joining, note_in, note_tag
 from l2sync.schema.status import OtherTreeInfo
 from l2sync.schema.trees import ADOPTED_KEYS, GUARD_KEYS, ConfigFileQuery, PeerTree, PeerTrees, TreeQuery, TreeSettings
@@ -44,6 +45,9 @@ class TreeCatalog:
     def __init__(self, driver: Driver, config: Config) -> None:
         self._node, self._calls, self._config = driver.node, driver.peer_calls, config
         self._file = os.path.abspath(config.file)
+        self._own_tags = {
+            tree_tag(tree.name, one) for tree in config.trees for one in (NO_OPTIONS, shared_options(tree))
+        }
         self._threads = RequestThreads(2)
         self._lacked: dict[int, list[tuple[str, str]]] = {}
         """Names and paths of the trees that this host lacks, by the peer's session. A session's trees never change."""
@@ -60,24 +64,30 @@ class TreeCatalog:
             return self._file
         called = await self._calls.call_all(TreesCall(query.tree), list[PeerTree])
         trees = [replace(one, node=node) for node, reply in sorted(called.replies.items()) for one in reply[:MAX_TREES]]
-        silent = [peer for peer in self._node.ctx.online() if peer.name not in called.replies]
+        silent = [peer for peer in self._online() if peer.name not in called.replies]
         for name in self._node.trees if query.tree is None else [query.tree]:
             trees += _announced(silent, name)
         return PeerTrees(tuple(trees), called.failures, tuple(peer.name for peer in silent if not peer.pinged))
 
     async def refresh(self) -> None:
         """Update `other_trees`: ask each peer that announces an unknown tree, once in its session."""
-        online, now = {peer.session: peer for peer in self._node.ctx.online()}, trio.current_time()
+        online, now = {peer.session: peer for peer in self._online()}, trio.current_time()
         self._lacked = {session: trees for session, trees in self._lacked.items() if session in online}
         self._retry_at = {session: at for session, at in self._retry_at.items() if session in online and at > now}
-        own = {tag for shared in self._node.trees.values() for tag in (shared.tag, shared.name_tag)}
         unasked = (online[session] for session in online.keys() - self._lacked.keys() - self._retry_at.keys())
-        if due := [peer for peer in unasked if any(one.tree not in own and any(one.digest) for one in peer.trees)]:
+        if due := [peer for peer in unasked if self._has_other_trees(peer)]:
             with trio.move_on_after(STATUS_WAIT_S):
                 async with trio.open_nursery() as nursery:
                     for peer in due:
                         self._retry_at[peer.session] = now + RETRY_S
                         nursery.start_soon(self._fetch, peer)
+
+    def _online(self) -> Iterable[Peer]:
+        return self._node.cluster.cluster_state.online()
+
+    def _has_other_trees(self, peer: Peer) -> bool:
+        # A state without a digest is an extension of the ping.
+        return any(one.tree not in self._own_tags and any(one.digest) for one in peer.trees)
 
     async def _fetch(self, peer: Peer) -> None:
         with suppress(CallFailed):
@@ -88,7 +98,7 @@ class TreeCatalog:
     def other_trees(self) -> tuple[OtherTreeInfo, ...]:
         """The trees that online peers have and this host lacks, as of the last `refresh`."""
         paths = dict[str, dict[str, str]]()
-        for peer in self._node.ctx.online():
+        for peer in self._online():
             for name, path in self._lacked.get(peer.session, ()):
                 paths.setdefault(name, {})[peer.name] = path
         return tuple(OtherTreeInfo(name, at[min(at)], tuple(sorted(at))) for name, at in sorted(paths.items()))

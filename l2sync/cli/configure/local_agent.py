@@ -18,6 +18,7 @@ from l2sync.schema.status import Status
 from l2sync.schema.trees import PeerTrees, TreesQuery
 
 POLL_S = 0.1
+START_S = 60.0
 _T = TypeVar("_T")
 
 
@@ -29,6 +30,8 @@ class LocalAgent:
         self.socket = control_socket(socket, file)
         self.waits_for = ""
         """Why the agent last had no status, although it runs."""
+        self.is_starting = False
+        """Whether that will pass by itself."""
 
     def is_running(self) -> bool:
         """Whether a process listens on the control socket."""
@@ -40,16 +43,21 @@ class LocalAgent:
 
     def status(self) -> Status | None:
         """The status; None if no agent runs, or if it has no node yet."""
+        self.waits_for, self.is_starting = "", False
         if not self.is_running():
             return None
+        deadline = time.monotonic() + START_S
         with agent(self.socket) as client:
-            try:
-                return ask_status(client)
-            except RequestFailed as error:
-                if error.code not in ("starting", "waiting"):
-                    raise
-                self.waits_for = str(error)
-        return None
+            while True:
+                try:
+                    return ask_status(client)
+                except RequestFailed as error:
+                    if error.code not in ("starting", "waiting"):
+                        raise
+                    self.waits_for, self.is_starting = str(error), error.code == "starting"
+                if not self.is_starting or time.monotonic() >= deadline:
+                    return None
+                time.sleep(POLL_S)
 
     def wait_until(self, condition: Callable[[Status], bool], timeout_s: float) -> Status | None:
         """Poll the status until it meets a condition, or the time is over. Returns the last one."""

@@ -74,7 +74,7 @@ class Transaction:
         try:
             new = parse_config(text, self.file)
             faults = _added(self._section_faults(self.text), self._section_faults(text))
-            faults += _added(host_faults(self._old) if self._old else [], host_faults(new))
+            faults += _added(host_faults(self._old), host_faults(new)) if self._old else []
             if fatal := [one for one in faults if one.fatal and not one.reason.startswith(f"{missing_root}: No such")]:
                 raise ConfigError(fatal)
         except ConfigError as error:
@@ -114,7 +114,7 @@ class Transaction:
         original = write_edited(self.agent.file, self.text, text, "remove the cause, and repeat the command")
         try:
             notes = self._apply(self._old, new, is_active)
-            if before and not self.agent.status() and not self.agent.waits_for.endswith("reading the indexes"):
+            if before and not self.agent.status() and not self.agent.is_starting:
                 raise Failure(f"the agent can't run with it: {self.agent.waits_for or 'it has ended'}")
         except (Failure, KeyboardInterrupt) as error:
             replace_content(self.agent.file, original)
