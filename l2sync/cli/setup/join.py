@@ -176,6 +176,8 @@ def _notes(found: Preview) -> Iterator[str]:
         name = found.tree.name
         yield "This tree was in sync before, but its state is lost. Files that only this host has wait for a decision:"
         yield f"l2sync approve {name} sends them to the other hosts, l2sync restore {name} moves them to .l2sync/aside."
+    if found.partial_source:
+        yield f"{printable(found.compared_with)} has only a part of the tree, so hosts that are away may have more."
     if found.changing:
         yield "The tree is changing on the other hosts, so this preview may be out of date."
     if found.not_told:

@@ -81,14 +81,17 @@ class Machine:
                     self._first = int(child)
         return self._first > 0 and self.run("systemctl is-system-running").stdout.strip() in ("running", "degraded")
 
-    def run(self, line: str, *, network: bool = False, cwd: str = "/root") -> subprocess.CompletedProcess[str]:
-        """A line for the shell there. ``network``: it sees this host's interfaces, to get packages over them."""
+    def shell(self, *, network: bool = False) -> list[str]:
+        """The command that runs its next argument in a shell there."""
         # What a line does must never be done to this host.
         assert self._first > 0 and self._nspawn is not None and self._nspawn.poll() is None, f"{self.name} does not run"
         spaces = ["-m", "-u", "-i", "-p", "-C", *([] if network else ["-n"])]
-        command = ["nsenter", "-t", str(self._first), *spaces, "sh", "-c", f"cd {cwd} && {line}"]
+        return ["nsenter", "-t", str(self._first), *spaces, "sh", "-c"]
+
+    def run(self, line: str, *, network: bool = False, cwd: str = "/root") -> subprocess.CompletedProcess[str]:
+        """A line for the shell there. ``network``: it sees this host's interfaces, to get packages over them."""
         return subprocess.run(
-            command,
+            [*self.shell(network=network), f"cd {cwd} && {line}"],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

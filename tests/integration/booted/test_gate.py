@@ -74,7 +74,7 @@ def test_workloads_are_enabled_and_move_when_they_are_disabled(hosts: Hosts) -> 
     assert "stopping job" in one.do("l2sync service disable workloads")
     assert "sleep" not in one.run(PROGRAMS).stdout
     other.until(PROGRAMS, "sleep")
-    assert one.do("l2sync service disable workloads") == "this host runs no workloads\n"
+    assert one.do("l2sync service disable workloads") == "nothing changed: this host runs no workloads\n"
     assert "apt install libvirt-clients" in one.run(f"{ENABLE} workloads --engine libvirt").stderr
     assert "would be root" in one.run(f"{ENABLE} workloads --engine systemd --allow-user root").stderr
     assert "stopping job" in other.do("l2sync service disable gate")

@@ -30,7 +30,7 @@ def start_first(host: Machine) -> None:
     host.do("rmdir /run/l2sync/control.sock")
     assert "l2sync invite | l2sync init --invite - --start" in host.do(FIRST)
     host.do("systemctl is-enabled l2sync")
-    fails(host, FIRST.replace("www=", "ww="), 1, "exists already")
+    fails(host, FIRST.replace("www", "other"), 1, "l2sync tree add other /srv/other")
 
 
 def join_without_a_tree(host: Machine, first: Machine) -> None:
@@ -53,13 +53,17 @@ def accept_roots_files(host: Machine, first: Machine) -> None:
     assert host.do("cat /srv/www/index.html") == "first\n"
 
 
-def join_with_files(host: Machine, first: Machine) -> None:
+def join_with_files(host: Machine, first: Machine, second: Machine) -> None:
     provide_ssh(host, first)
     host.do("mkdir -p /data && echo own >/data/own && chown www-data /data/own")
     host.do("ip link add second0 type veth peer name second1")
     line = f"{JOIN} --tree www=/data --privileged --timeout 120"
+    first.do("systemctl stop l2sync")
+    second.do("systemctl stop l2sync")
     fails(host, without_terminal(line), 64, "--interface is missing")
-    fails(host, on_terminal(line, "nosuch0", INTERFACE, "n"), 1, "nothing was changed")
+    fails(host, on_terminal(f"{line} --timeout 0", "nosuch0", INTERFACE), 3, f"is {INTERFACE} on its Ethernet")
+    first.do("systemctl start l2sync")
+    fails(host, on_terminal(line, "n"), 1, "nothing was changed")
     line += f" --interface {INTERFACE}"
     fails(host, without_terminal(f"{line.replace(INTERFACE, 'second0')} --timeout 0"), 3, "can't be compared")
     host.do("test ! -e /etc/l2sync/cluster.key && test ! -e /etc/l2sync/l2sync.toml && test ! -e /data/.l2sync")
@@ -89,7 +93,7 @@ def test_hosts_join_a_tree_that_a_user_owns(hosts: Hosts) -> None:
         start_first(first)
         join_without_a_tree(second, first)
         accept_roots_files(second, first)
-        join_with_files(third, first)
+        join_with_files(third, first, second)
         join_after_starting_alone(second, first)
     finally:
         for host in (first, second, third):

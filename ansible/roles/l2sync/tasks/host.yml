@@ -1,0 +1,72 @@
+- name: List the trees that this host has, or will be invited to
+  ansible.builtin.command: l2sync tree list --json
+  delegate_to: "{{ _l2sync_inviter if _l2sync_is_new | bool else inventory_hostname }}"
+  when: not (_l2sync_is_new | bool and _l2sync_is_inviter | bool)
+  register: _l2sync_tree_list
+  changed_when: false
+
+- name: Create the first host's trees
+  ansible.builtin.command:
+    argv: [install, --directory, --, "{{ item }}"]
+    creates: "{{ item | regex_replace('([*?[])', '[\\1]') }}"  # a pattern
+  loop: "{{ l2sync_trees.values() | list }}"
+  when: _l2sync_is_new | bool and _l2sync_is_inviter | bool
+
+- name: Get an invitation
+  when: not _l2sync_is_inviter | bool
+  block:
+    - name: Run l2sync invite
+      ansible.builtin.command: l2sync invite
+      delegate_to: "{{ _l2sync_inviter }}"
+      register: _l2sync_invitation
+      changed_when: false
+      no_log: true
+  rescue:
+    - name: Report the error, which has no secret
+      ansible.builtin.fail:
+        msg: "{{ _l2sync_invitation.stderr | default('l2sync invite did not run', true) }}"
+
+- name: Write the configuration
+  ansible.builtin.include_tasks: init.yml
+  vars:
+    _l2sync_start: false
+  when: _l2sync_is_new | bool and l2sync_settings | length > 0
+
+# Before the start, since settings such as direction and exclude govern the first merge.
+- name: Apply the settings
+  ansible.builtin.command: >-
+    l2sync config set -- {{ item | quote }}
+    {{ (l2sync_settings[item] if l2sync_settings[item] is string else l2sync_settings[item] | to_json) | quote }}
+  loop: "{{ l2sync_settings | list }}"
+  when: item.rpartition('.')[0] not in _l2sync_added_trees | map('regex_replace', '^', 'tree.')
+  register: _l2sync_result
+  changed_when: _l2sync_result.stdout is not search(_l2sync_unchanged)
+
+- name: Start the agent
+  ansible.builtin.include_tasks: init.yml
+  vars:
+    _l2sync_start: true
+
+- name: Add further trees
+  ansible.builtin.command: >-
+    l2sync tree add --yes
+    {% for key, value in l2sync_settings.items() if key.rpartition('.')[0] == 'tree.' + item %}
+    --set {{ key.rpartition('.')[2] | quote }}={{ (value if value is string else value | to_json) | quote }}
+    {% endfor %}
+    -- {{ item | quote }} {{ l2sync_trees[item] | quote }}
+  loop: "{{ _l2sync_added_trees }}"
+  throttle: 1  # each host asks the others for the tree
+  register: _l2sync_result
+  changed_when: _l2sync_result.stdout is not search(_l2sync_unchanged)
+
+- name: Enable the gate
+  ansible.builtin.command: l2sync service enable gate
+  when: l2sync_gate | bool
+  register: _l2sync_result
+  changed_when: _l2sync_result.stdout is not search(_l2sync_unchanged)
+
+- name: Enable workloads
+  ansible.builtin.command: l2sync service enable workloads --engine {{ l2sync_engines | map('quote') | join(' --engine ') }}
+  when: l2sync_engines | length > 0
+  register: _l2sync_result
+  changed_when: _l2sync_result.stdout is not search(_l2sync_unchanged)
