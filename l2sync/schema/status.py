@@ -240,6 +240,8 @@ class TreeInfo(msgspec.Struct, frozen=True):
     """The online nodes, with this one, that are known to lack nothing. None: an older agent."""
     pending_files: tuple[PendingFileInfo, ...] = ()
     """The files under way, then the next ones; 50 at the most."""
+    partial_hosts: dict[str, tuple[str, ...]] = {}
+    """By online host, also this one: the patterns of the paths that it excludes."""
 
 
 class LockInfo(msgspec.Struct, frozen=True):

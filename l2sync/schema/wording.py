@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+
+from .status import LackInfo
 
 _HALF_A_DAY = 43_200
 _UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
@@ -71,6 +73,19 @@ def headway(
         speed,
         "" if left_s is None else f"{span(left_s)} left",
     )
+
+
+def lack_texts(lacks: Iterable[LackInfo]) -> list[str]:
+    """Sentences on who lacks how much from whom. Nodes that lack the same entries share one."""
+    alike: dict[tuple[str, int, bool], list[LackInfo]] = {}
+    for one in lacks:
+        alike.setdefault((one.source, one.entries, one.lower_bound), []).append(one)
+    texts = []
+    for (source, entries, lower_bound), same in alike.items():
+        who = f"{some_names([one.node for one in same])} {'lacks' if len(same) == 1 else 'lack'}"
+        size = f" ({amount(largest)})" if (largest := max(one.bytes for one in same)) else ""
+        texts.append(f"{who} {'at least ' * lower_bound}{count(entries, 'entry', 'entries')}{size} from {source}")
+    return texts
 
 
 def amount(size: float) -> str:

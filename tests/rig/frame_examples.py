@@ -60,6 +60,8 @@ PAYLOADS: dict[str, frames.Payload] = {
     "waiting": frames.Waiting(2, (b"shop.db-shm", b"shop.db-wal")),
     "positions": updtree.Positions(updtree.Claim.GRANT, 1, ((0x1122334455667788, 5_000_000_000),)),
     "call": updtree.Call(7, updtree.CallPart.REQUEST, b"<request>"),
+    "backlog": updtree.Backlog(12, False, (updtree.Debt(5, 3, 9000, 4000, False, False),), ((b"html/a.png", 4000),)),
+    "tree_size": updtree.TreeSize(40, 1_000_000),
 }
 
 MESSAGES: dict[Kind, frames.Message] = {

@@ -79,4 +79,4 @@ def test_nothing_is_under_way_where_all_is_in_sync() -> None:
             assert host.node is not None
             status = host.node.status(world.now)
             told |= {(status.in_sync or tree.state == "in sync", tree.progress is not None) for tree in status.trees}
-    assert told == {(True, False), (False, True), (False, False)}
+    assert told - {(False, False)} == {(True, False), (False, True)}

@@ -9,7 +9,7 @@ from construct import BytesInteger, Const, Construct, FormatField, GreedyBytes, 
 
 from l2sync import frames
 from l2sync.frames import schema
-from l2sync.frames.updtree import Call, Positions
+from l2sync.frames.updtree import Backlog, Call, Positions, TreeSize
 from tests.rig.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, examples
 
 from . import notice
@@ -23,6 +23,8 @@ PAYLOADS: dict[str, type[schema.Message]] = {
     "waiting": frames.Waiting,
     "positions": Positions,
     "call": Call,
+    "backlog": Backlog,
+    "tree_size": TreeSize,
 }
 
 INTRODUCTION = """\

@@ -11,6 +11,7 @@ import trio
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.node import api
+from l2sync.node.queries.partial_hosts import partial_notes
 from l2sync.schema.requests import FlushQuery
 from l2sync.schema.status import AttendanceInfo, TreeInfo
 
@@ -55,7 +56,9 @@ async def flush(
             missing = away(who, time.time())
             if not query.everybody or (who.here and not who.away):
                 flushed = _flushed([one for one in status.trees if one.name in names], who)
-                return "; ".join([flushed, *driver.node.waiting_paths(query.tree)])
+                partial = (one.name for one in status.trees if one.name in names and one.partial_hosts)
+                parts = (note for name in partial for note in partial_notes(driver.node.ctx, driver.node.trees[name]))
+                return "; ".join([flushed, *parts, *driver.node.waiting_paths(query.tree)])
             missing = missing or who.alone_cause or "no other host is known"
             await trio.sleep(_AGAIN_S)
     trees = agent_status.trees()
@@ -82,7 +85,7 @@ def _flushed(trees: Sequence[TreeInfo], who: AttendanceInfo) -> str:
     Raises Refusal if no other host has one of the trees.
     """
     if unshared := [unshared_text(tree, who) for tree in trees if tree.unshared]:
-        remedy = "a tree is synced only with hosts that have a [[tree]] of the same name"
+        remedy = "a tree is synced only with hosts that have it too: run l2sync tree add there"
         raise Refusal("failed", [*unshared, remedy])
     hosts = hosts_having(trees, who)
     where = f"{of_all(hosts, who)} {'has' if hosts == 1 else 'have'} all changes"

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from l2sync.schema.status import AttendanceInfo, AwayInfo, ProblemInfo, Status, TreeInfo
-from l2sync.schema.wording import count, missing_text, moment, not_joined_text, some_names, span
+from l2sync.schema.wording import count, lack_texts, missing_text, moment, not_joined_text, some_names, span
 
 _MOST_NAMED = 3
 
@@ -140,7 +140,9 @@ def _of_others(status: Status, now: float) -> Iterable[ProblemInfo]:
     excluded = {one.node for tree in status.trees for one in tree.excluded}
     for peer in status.peers:
         if peer.in_sync is False and peer.name not in excluded:
-            yield ProblemInfo("behind", f"the trees of {peer.name} differ from this node's", node=peer.name)
+            lacks = lack_texts(one for tree in status.trees for one in tree.lacks if one.node == peer.name)
+            text = "; ".join(lacks) or f"the trees of {peer.name} differ from this node's"
+            yield ProblemInfo("behind", text, node=peer.name)
 
 
 def _of_tree(tree: TreeInfo) -> Iterable[ProblemInfo]:

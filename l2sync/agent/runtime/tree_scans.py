@@ -13,6 +13,7 @@ import trio
 
 from l2sync.agent.scheduler.api import Done, Effect, Paths, ReadEvents, Reply
 from l2sync.agent.scheduler.scheduler import Scheduler
+from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, TreePath
 from l2sync.node import api
@@ -21,6 +22,7 @@ from l2sync.store.tree_store import run_scan
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
+from .scan_forecast import Forecaster
 from .worker import Order
 
 AfterEvents = Callable[[Callable[[], None]], None]
@@ -44,6 +46,7 @@ class TreeScans:
         self.after_events = after_events
         self._jobs, self._store, self._being_sent, self._clock = jobs, jobs.store, being_sent, clock
         self._store.hashing.background.subscribe(partial(jobs.worker.call_in_loop, self._hashed))
+        self._forecaster = Forecaster(jobs, scheduler, clock)
         self._acting = False
         self._timer = trio.CancelScope()
         self._carried: list[str] = []
@@ -77,17 +80,19 @@ class TreeScans:
                     self._carry_out(effect)
         finally:
             self._acting = False
+        self._forecaster.update()
         self.set_timer()
 
     def set_timer(self) -> None:
         """Have `act` called at the scheduler's deadline."""
         now = self._clock()
-        deadline = self.scheduler.next_deadline(now)
+        deadline = earliest([self.scheduler.next_deadline(now), self._forecaster.deadline])
         self._timer.deadline = math.inf if deadline is None else trio.current_time() + (deadline - now) / SECOND
 
     def _carry_out(self, effect: Effect) -> None:
         match effect:
             case ScanRequest() if not self._jobs.worker.closed:
+                self._forecaster.scan_begins(effect)
                 scan = partial(self._scan, replace(effect, being_sent=self._being_sent()))
                 self._jobs.post(Work.SCAN, scan, self._scanned, order=Order.YIELDING)
             case ReadEvents():

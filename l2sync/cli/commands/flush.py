@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import select
+import sys
 from pathlib import Path
 
 import click
@@ -9,7 +12,11 @@ import click
 from l2sync.cli.base.connection import agent, ask_patiently, socket_option
 from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import Duration
-from l2sync.schema.requests import FlushQuery
+from l2sync.client.blocking import Client
+from l2sync.schema.requests import FlushQuery, Reply
+
+_QUIET_S = 1.0
+"""A flush that ends sooner shows no progress."""
 
 
 @click.command()
@@ -26,8 +33,9 @@ def flush(tree: str | None, timeout: float, everybody: bool, socket: Path | None
     If other hosts are online and none has the tree, flush fails with exit status 1, unless a host that is away was
     seen with it since the agent was started.
 
-    After three seconds, the command says what it waits for, such as a lock and its holder. Files that cannot be read
-    here stop a flush; later changes do not.
+    If standard error is a terminal, it shows the size, the time left and the files under way. Otherwise the command
+    says once, after three seconds, what it waits for, such as a lock and its holder. Files that cannot be read here
+    stop a flush; later changes do not.
 
     The kernel does not report writes through mmap(2), or through a hard link outside the tree. In a tree of up to
     10,000 entries, flush finds them. In a larger one, the next full scan does (`rescan_s`, or `l2sync rescan`).
@@ -37,5 +45,16 @@ def flush(tree: str | None, timeout: float, everybody: bool, socket: Path | None
         l2sync lock /srv/www -- sh -c 'deploy && l2sync flush'
     """
     with agent(socket) as client:
-        reply = ask_patiently(client, FlushQuery(tree, timeout, everybody), lambda status: status.reasons)
+        reply = _ask(client, FlushQuery(tree, timeout, everybody))
     say(reply.text or "all online nodes have all changes")
+
+
+def _ask(client: Client, query: FlushQuery) -> Reply:
+    if sys.stderr is None or not sys.stderr.isatty() or os.environ.get("TERM") in ("dumb", "unknown"):
+        return ask_patiently(client, query, lambda status: status.reasons)
+    client.send(query)
+    if not select.select([client], (), (), _QUIET_S)[0]:
+        from l2sync.cli.status.flush_progress import show_until_reply  # only here, for a faster start
+
+        show_until_reply(client, query.tree)
+    return client.receive()

@@ -18,7 +18,7 @@ from l2sync.schema.requests import StatusQuery
 
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print JSON; with --watch, one line each time.")
-@click.option("-v", "--verbose", is_flag=True, help="Also show digests, free space, traffic and counters.")
+@click.option("-v", "--verbose", is_flag=True, help="Also show more files, digests, free space and counters.")
 @click.option("--watch", is_flag=True, help="Update the display until Ctrl-C.")
 @click.option("--check", is_flag=True, help="Print one line for monitoring; exit status: 0 OK, 1 warning, 2 critical.")
 @click.option(

@@ -3,18 +3,29 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from shlex import quote
 
 from l2sync.base.ban_order import ordered
 from l2sync.schema.events import Event
 from l2sync.schema.queues import QueueInfo
-from l2sync.schema.status import NO_MAJORITY, FailureInfo, LockInfo, NodeInfo, PeerInfo, Status, TreeInfo, WorkloadState
-from l2sync.schema.wording import amount, count, headway, missing_text, moment, span
+from l2sync.schema.status import (
+    NO_MAJORITY,
+    FailureInfo,
+    LockInfo,
+    NodeInfo,
+    OtherTreeInfo,
+    PeerInfo,
+    Status,
+    TreeInfo,
+    WorkloadState,
+)
+from l2sync.schema.wording import amount, count, missing_text, moment, some_names, span
 
 from .details import details, room
 from .held import choices, held_text
 from .layout import Block, Labelled, Table, Text
+from .transfers import transfers
 
 _DOING = {"apply": "cannot be updated", "read": "cannot be read"}
 _STATE_STYLES = dict.fromkeys(("online", "in sync", "running"), "green")
@@ -24,6 +35,7 @@ _DIRECTIONS = {
     "send": "changes of other nodes are not taken here",
 }
 _MANY_PEERS = 12
+_MAX_OTHER_TREES = 5
 _MOST_FAILING = 10
 _LONG_AWAY = 3600
 """Seconds after which a node that is away may never return."""
@@ -47,8 +59,8 @@ def render_status(status: Status, verbose: bool = False) -> list[Block]:
     parts += [*(Text(one.text, "yellow") for one in status.problems if one.code == "gate"), Text()]
     if status.trees:
         parts.append(_trees(status, verbose))
-    if moving := [tree for tree in status.trees if tree.progress is not None]:
-        parts += [Text(), _transfers(moving)]
+    parts += _other_trees(status.other_trees)
+    parts += transfers(status.trees, verbose)
     if notes := _notes(status):
         parts += [Text(), _sentences(notes)]
     parts += [Text(), _peers(status, verbose)]
@@ -94,13 +106,16 @@ def _trees(status: Status, verbose: bool) -> Table:
     return table
 
 
-def _transfers(trees: Iterable[TreeInfo]) -> Table:
-    table = _table("transfers", "tree", "done", "share", "rate", "time left")
-    for tree in trees:
-        if tree.progress is not None:
-            now = tree.progress
-            table.add_row(Text(tree.name), *headway(now.done, now.total, now.rate, now.left_s))
-    return table
+def _other_trees(trees: Sequence[OtherTreeInfo]) -> Iterable[Text]:
+    for tree in trees[:_MAX_OTHER_TREES]:
+        who = f"{some_names(tree.nodes)} {'has' if len(tree.nodes) == 1 else 'have'}"
+        yield Text(f"{who} the tree {tree.name}; to sync it here: {_add_command(tree)}", "dim")
+    if len(trees) > _MAX_OTHER_TREES:
+        yield Text(f"and {len(trees) - _MAX_OTHER_TREES} more: l2sync tree list", "dim")
+
+
+def _add_command(tree: TreeInfo | OtherTreeInfo) -> str:
+    return f"l2sync tree add {quote(tree.name)} {quote(tree.path or 'PATH')}"
 
 
 def _notes(status: Status) -> list[tuple[str, Text]]:
@@ -127,6 +142,8 @@ def _notes(status: Status) -> list[tuple[str, Text]]:
     notes += [("segment", Text(suspicion, "yellow")) for suspicion in status.segment.suspects]
     for tree in status.trees:
         notes += [(tree.name, note) for note in _missing(tree)]
+        for host, patterns in tree.partial_hosts.items():
+            notes.append((tree.name, Text(f"{host} excludes {some_names(patterns)}", "dim")))
         if tree.direction != "both":
             notes.append((tree.name, Text(f"direction = {tree.direction}: {_DIRECTIONS[tree.direction]}", "dim")))
         notes += [(tree.name, Text(warning, "yellow")) for warning in tree.warnings]
@@ -146,7 +163,7 @@ def _missing(tree: TreeInfo) -> Iterable[Text]:
             f"{meant}: if that is the same tree, give it one name on all hosts, then run l2sync reload", "yellow"
         )
     elif tree.unshared:
-        yield Text("to sync it, add a [[tree]] of this name on another host, and run l2sync reload there", "yellow")
+        yield Text(f"to sync it, run on another host: {_add_command(tree)}", "yellow")
 
 
 def _neglected(queue: QueueInfo) -> str:
@@ -204,7 +221,8 @@ def _peers(status: Status, verbose: bool) -> Block:
         return Text("No other node is known.", "yellow")
     shown = peers if verbose or len(peers) <= _MANY_PEERS else peers[: _MANY_PEERS - 1]
     more = f" (and {len(peers) - len(shown)} more: --verbose)" if len(shown) < len(peers) else ""
-    lacking = any(peer.owed_bytes or peer.in_sync is False for peer in shown)
+    lacks = {peer.name: _lacks(peer, status.trees) for peer in shown}
+    lacking = any(lacks.values())
     versions = any(peer.version for peer in shown)
     far = any(peer.segment for peer in shown)
     some = [*["segment"] * far, *["lacks"] * lacking, *["version"] * versions]
@@ -212,19 +230,30 @@ def _peers(status: Status, verbose: bool) -> Block:
     table = _table(f"other nodes{more}", *columns)
     for peer in sorted(shown, key=lambda peer: peer.name):
         rtt = "" if peer.rtt_ms is None else f"{peer.rtt_ms:.2f} ms"
-        lacks = amount(peer.owed_bytes) if peer.owed_bytes else "something" if peer.in_sync is False else ""
         when = moment(peer.since) if peer.since else ""
         row: list[Text | str] = [
             Text(peer.name),
-            _state(peer.state),
+            Text(peer.state, "yellow") if lacks[peer.name] else _state(peer.state),
             when,
             rtt,
             *[Text(peer.segment)] * far,
-            *[lacks] * lacking,
+            *[lacks[peer.name]] * lacking,
             *[peer.version] * versions,
         ]
         table.add_row(*row)
     return table
+
+
+def _lacks(peer: PeerInfo, trees: Sequence[TreeInfo]) -> str:
+    """How much a peer lacks; empty if nothing."""
+    if lacks := [one for tree in trees for one in tree.lacks if one.node == peer.name]:
+        size, entries = sum(one.bytes for one in lacks), sum(one.entries for one in lacks)
+        bound = "at least " if any(one.lower_bound for one in lacks) else ""
+        return bound + (amount(size) if size else count(entries, "entry", "entries"))
+    if any(tree.up_to_date is None for tree in trees):  # an older agent
+        return amount(peer.owed_bytes) if peer.owed_bytes else "something" if peer.in_sync is False else ""
+    unknown = any(tree.name in peer.trees and peer.name not in (tree.up_to_date or ()) for tree in trees)
+    return "unknown" if unknown else ""
 
 
 def _failing(tree: TreeInfo, verbose: bool) -> Table:
@@ -284,8 +313,7 @@ def _state(state: str) -> Text:
     return Text(state, _STATE_STYLES.get(state.lower(), "yellow"))
 
 
-_RIGHT = {"entries", "size", "pending", "conflicts", "round trip", "lacks", "done", "share", "rate", "time left"}
-_RIGHT |= {"waiting", "held", "dead"}
+_RIGHT = {"entries", "size", "pending", "conflicts", "round trip", "lacks", "waiting", "held", "dead"}
 
 
 def _table(title: str, *columns: str) -> Table:

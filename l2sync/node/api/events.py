@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath
 
@@ -200,6 +200,26 @@ class SpaceFreed:
     tree: str
 
 
+class FileGroup(NamedTuple):
+    """Neighbouring ``files`` with their ``total_size``, and the path, size and mtime of the last one."""
+
+    path: TreePath
+    size: int
+    mtime_ns: int
+    files: int
+    total_size: int
+
+
+@dataclass(frozen=True, slots=True)
+class ScanForecast:
+    """The files that a long scan covers, by stat alone. It holds until the next one, or the scan has ``ended``."""
+
+    tree: str
+    groups: Sequence[FileGroup] = ()
+    complete: bool = True
+    ended: bool = False
+
+
 DiskEvent: TypeAlias = (
     Observed
     | Prepared
@@ -216,4 +236,5 @@ DiskEvent: TypeAlias = (
     | TreePaused
     | TreeResumed
     | SpaceFreed
+    | ScanForecast
 )

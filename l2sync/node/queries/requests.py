@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 
@@ -31,7 +31,8 @@ from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.safety.excluded_peers import excluded
 from l2sync.node.tree.path_failures import entries_told
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.schema.wording import not_joined_text
+from l2sync.schema.status import LackInfo
+from l2sync.schema.wording import lack_texts, not_joined_text
 
 from .path_state import listed
 
@@ -201,14 +202,14 @@ class Requests(Component):
         if shared.found:  # the digest lacks these changes, so an equal one proves nothing
             return False
         mine = shared.digest
-        online = {peer.id: state for peer, state in self.ctx.sharing(shared)}
+        online = {peer.id: state for peer, state in self.ctx.comparable(shared)}
         pending = self.outgoing_batches.pending(shared)
         agreed |= {peer for peer, state in online.items() if state.digest == mine}
         agreed |= {peer for peer in online if not pending and self.outgoing_batches.has_all(shared, peer)}
         return all(peer.pinged for peer in self.ctx.online()) and not pending and agreed >= set(online)
 
-    def lacking(self, tree: str | None) -> list[str]:
-        """Sentences on what is not in sync: which node lacks what, and why."""
+    def lacking(self, tree: str | None, measured: Mapping[str, Sequence[LackInfo]] | None = None) -> list[str]:
+        """Sentences on what is not in sync: which node lacks what, and why. ``measured``: by tree, if it is known."""
         if self.ctx.cluster.id == NOID:
             lines = ["still joining the cluster"]
         else:
@@ -233,9 +234,13 @@ class Requests(Component):
                 lines.append(line)
             lines += self._excluded(shared) + self._behind_locks(shared)
             lines += self.waiting_paths(shared.name)
-            for peer, state in self.ctx.sharing(shared):
+            lacks = measured[shared.name] if measured else ()
+            lines += [f"{shared.name}: {text}" for text in lack_texts(lacks)]
+            explained = {name for one in lacks for name in (one.node, one.source)}
+            for peer, state in self.ctx.comparable(shared):
                 if state.digest != shared.digest:
-                    lines.append(f"{shared.name}: {peer.name} {self._what(shared, peer.id, state.entries)}")
+                    if peer.name not in explained:
+                        lines.append(f"{shared.name}: {peer.name} {self._what(shared, peer.id, state.entries)}")
                 elif (unsure := _CANNOT_TELL.get(readiness(state))) is not None:
                     lines.append(f"{shared.name}: {unsure} on {peer.name}")
         return lines
@@ -268,7 +273,7 @@ class Requests(Component):
         for shared in (shared for shared in self.ctx.trees.values() if tree in (None, shared.name)):
             failures = shared.path_failures
             found = [("here", failures.waiting_here())]
-            for peer, state in self.ctx.sharing(shared) if failures.waiting_elsewhere else ():
+            for peer, state in self.ctx.comparable(shared) if failures.waiting_elsewhere else ():
                 if state.digest != shared.digest:
                     found.append((f"on {peer.name}", failures.waiting_elsewhere.get(peer.session)))
             lines += [f"{shared.name}: {waiting.sentence(where)}" for where, waiting in found if waiting is not None]
@@ -308,11 +313,11 @@ class Requests(Component):
             for batch in self.outgoing_batches.batches.values()
             if batch.shared is shared and peer in batch.lacking()
         )
-        if missing:
+        if missing and not shared.unsent:
             return f"lacks {entries_told(missing)} that {'is' if missing == 1 else 'are'} being sent"
         if self.outgoing_batches.pending(shared):
             return f"lacks {entries_told(self.outgoing_batches.pending(shared))} still to be sent"
-        flags = next((state.state for other, state in self.ctx.sharing(shared) if other.id == peer), 0)
+        flags = next((state.state for other, state in self.ctx.comparable(shared) if other.id == peer), 0)
         if flags & TreeFlag.SENDS:
             return "takes no changes of other hosts (direction = send)"
         if refused := self.outgoing_batches.refused_paths.of(shared, peer):

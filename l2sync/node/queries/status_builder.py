@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from heapq import nlargest
 from itertools import islice
 
@@ -26,6 +26,7 @@ from l2sync.schema.status import (
     FailureInfo,
     HeldInfo,
     KeyInfo,
+    LackInfo,
     LockInfo,
     NodeInfo,
     PeerInfo,
@@ -36,12 +37,13 @@ from l2sync.schema.status import (
     TreeInfo,
 )
 
+from .partial_hosts import partial_hosts
 from .requests import Requests
 from .similar_names import similar_names
 from .transfer_progress import TransferProgress
+from .up_to_date import up_to_date
 
 _FAILING_TOLD = 100
-_AT_REST = ("in sync", "partial", "joining")
 _NOT_OPENED = ("bad_forged", "bad_unknown_key")
 _ANOTHER_KEY = "frames arrive that this node's key cannot open: do all hosts have the same key file?"
 
@@ -68,8 +70,9 @@ class StatusBuilder:
 
     def status(self, now: int, refused: str | None) -> Status:
         """The whole status. ``refused``: why the cluster has refused this node; None if it has not."""
-        reasons = self._reasons(refused)
-        trees = tuple(self._tree_info(shared, now, not reasons) for shared in self.ctx.trees.values())
+        trees = tuple(self._tree_info(shared, now) for shared in self.ctx.trees.values())
+        reasons = self._reasons(refused, trees)
+        lacks = [one for tree in trees for one in tree.lacks]
         counters = {
             **self.ctx.cluster.counters,
             **self.ctx.counters,
@@ -86,7 +89,7 @@ class StatusBuilder:
             ),
             segment=self._segment(now),
             bans=tuple(BanInfo(r.name, r.by) for r in self.ctx.cluster.cluster_state.bans.records() if r.banned),
-            peers=tuple(self._peer_info(p, now) for _, p in sorted(self.ctx.cluster.peers.items())),
+            peers=tuple(self._peer_info(p, lacks, now) for _, p in sorted(self.ctx.cluster.peers.items())),
             trees=trees,
             in_sync=not reasons,
             reasons=tuple(reasons),
@@ -110,27 +113,28 @@ class StatusBuilder:
             way = "UDP unicast" if underlay.is_routed else "UDP multicast" if any(self.ctx.online()) else "UDP"
         return SegmentInfo(way, cluster_state.room + OVERHEAD, suspects, other_key, other_version)
 
-    def _reasons(self, refused: str | None) -> list[str]:
+    def _reasons(self, refused: str | None, trees: Sequence[TreeInfo]) -> list[str]:
         if refused is not None:
             return [f"refused by the cluster: {refused}"]
         if self.ctx.cluster.id == NOID:
             return ["still joining"]
-        reasons = self.requests.lacking(None)
-        for shared in self.ctx.trees.values():
-            waiting = self.outgoing_batches.pending(shared) + self.incoming_batches.pending(shared)
-            if waiting:
-                reasons.append(f"{shared.name}: {entries_told(waiting)} pending")
+        reasons = self.requests.lacking(None, {tree.name: tree.lacks for tree in trees})
+        for tree in trees:
+            shared = self.ctx.trees[tree.name]
+            if tree.pending and not tree.lacks:
+                reasons.append(f"{shared.name}: {entries_told(tree.pending)} pending")
             if shared.path_failures:
                 reasons.append(f"{shared.name}: {shared.path_failures.summary()}")
         return reasons
 
-    def _peer_info(self, peer: Peer, now: int) -> PeerInfo:
+    def _peer_info(self, peer: Peer, all_lacks: Iterable[LackInfo], now: int) -> PeerInfo:
+        lacks = [one for one in all_lacks if one.node == peer.name]
         rtt = peer.rtt_ns
         online = peer.state is PeerState.ONLINE
-        digests = {state.tree: state.digest for state in peer.trees}
-        shared = [s for s in self.ctx.trees.values() if s.name_tag in digests]
-        synced = (s for s in shared if online and exclusion(peer, s) is None)
-        equal = tuple(s.name for s in synced if digests.get(s.tag) == s.digest)
+        states = {state.tree: state for state in peer.trees}
+        shared = [s for s in self.ctx.trees.values() if s.name_tag in states]
+        synced = (s for s in shared if online and s.tag in states and exclusion(peer, s) is None)
+        equal = tuple(s.name for s in synced if s.parts.comparable(peer, states[s.tag]).digest == s.digest)
         return PeerInfo(
             peer.id,
             peer.name,
@@ -138,18 +142,20 @@ class StatusBuilder:
             round(rtt / 1e6, 3) if rtt is not None and online else None,
             round((now - peer.last_seen) / 1e9, 3),
             peer.mtu or None,
-            len(equal) == len(shared) if online and (shared or not self.ctx.trees) else None,
+            len(equal) == len(shared) and not lacks if online and (shared or not self.ctx.trees) else None,
             dict(self.ctx.cluster.cluster_state.violations.get(peer.name, {})),
             _key_infos(peer.keys),
-            sum(self.outgoing_batches.left(shared, peer.id) for shared in self.ctx.trees.values()) if online else 0,
+            sum(one.bytes for one in lacks if one.source == self.ctx.name),
             version=peer.version.decode(errors="backslashreplace"),
             trees_in_sync=equal,
             trees=tuple(s.name for s in shared) if online else (),
         )
 
-    def _tree_info(self, shared: SharedTree, now: int, in_sync: bool) -> TreeInfo:
-        """``in_sync``: whether all trees are in sync, so that this one has no transfer under way."""
-        pending = self.outgoing_batches.pending(shared) + self.incoming_batches.pending(shared)
+    def _tree_info(self, shared: SharedTree, now: int) -> TreeInfo:
+        transfers, refused = self.transfer_progress.of(shared, now), tuple(self._refused(shared))
+        lagging = {one.node for one in transfers.lacks} | {one.node for one in refused}
+        lagging |= {self.ctx.name} if shared.path_failures.failing else set()
+        pending = max(self.outgoing_batches.pending(shared) + self.incoming_batches.pending(shared), transfers.entries)
         state, left_out = "scanning", tuple(excluded(self.ctx, shared))
         if shared.holds.paused_until is not None:
             state = "paused"
@@ -164,7 +170,7 @@ class StatusBuilder:
         elif shared.awaits_members:
             state = "joining"
         elif shared.scanned:
-            behind = pending or shared.joining or not self.ctx.in_step(shared)
+            behind = pending or transfers.lacks or shared.joining or not self.ctx.in_step(shared)
             state = "syncing" if behind else "partial" if left_out else "in sync"
         failing = tuple(
             FailureInfo(display_path(path), failure.reason, doing, failure.retry_s(now))
@@ -188,11 +194,15 @@ class StatusBuilder:
             direction=shared.setup.direction,
             local_changes=shared.local_only.count(shared.tree) if shared.receives_only else 0,
             held=tuple(self._held(shared)),
-            progress=None if in_sync or state in _AT_REST else self.transfer_progress.of(shared, now),
+            progress=transfers.progress,
+            lacks=transfers.lacks,
+            up_to_date=up_to_date(self.ctx, shared, lagging),
+            pending_files=transfers.files,
             open_s=max(0, -(-(shared.deletion_guard.open_until - now) // SECOND)),
-            refused=tuple(self._refused(shared)),
+            refused=refused,
             paused_until=shared.holds.paused_until,
             excluded=left_out,
+            partial_hosts=partial_hosts(self.ctx, shared),
             missing_on=tuple(sorted(peer.name for peer in missing)),
             similar=self._similar(shared, missing) if missing and len(missing) == len(online) else None,
             crowded=tuple(CrowdedInfo(display_path(path), len(copies)) for path, copies in crowded),
@@ -206,7 +216,7 @@ class StatusBuilder:
 
     def _refused(self, shared: SharedTree) -> Iterable[RefusalInfo]:
         """What peers refuse. A peer with the same tree has got it since."""
-        for peer, state in self.ctx.sharing(shared):
+        for peer, state in self.ctx.comparable(shared):
             paths = self.outgoing_batches.refused_paths.of(shared, peer.id) if state.digest != shared.digest else {}
             if paths:
                 path, reason = min(paths.items())

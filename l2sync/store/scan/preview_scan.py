@@ -12,6 +12,7 @@ from pathlib import Path
 from l2sync.modtree import Entry, Observation, TreePath, has_copy_name, unpack_entry
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.ignore.excluded_rows import forget_excluded
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.owner_switch import open_index
 from l2sync.store.options import TreeOptions
@@ -48,7 +49,8 @@ def glance(root: Path, index: Path | None, options: TreeOptions, author: str | N
                 shutil.copyfile(f"{index}{end}", f"{copy}{end}")
         with closing(Beneath(root)) as beneath, closing(open_index(copy, options.owners_by_name, author)) as own:
             beneath.home.only_look(os.open(place, DIRECTORY))
-            ignore = IgnoreMatcher(options.patterns, options.ignore_file, own)
+            ignore = IgnoreMatcher(options.patterns, options.ignore_file, own, options.exclude)
+            forget_excluded(own, ignore.exclude)
             ignore.refresh(beneath)
             found = Scanner(beneath, own, ignore, ScanOptions(options.devices)).whole()
             known = {entry.path: entry for entry in (unpack_entry(packed)[0] for packed in own.packed())}

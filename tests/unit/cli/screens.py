@@ -28,9 +28,11 @@ from l2sync.schema.status import (
     AttendanceInfo,
     AwayInfo,
     HeldInfo,
+    LackInfo,
     LockInfo,
     NodeInfo,
     PeerInfo,
+    PendingFileInfo,
     ProgressInfo,
     SimilarTreeInfo,
     Status,
@@ -62,7 +64,14 @@ def status(peers: tuple[PeerInfo, ...], trees: tuple[TreeInfo, ...], *reasons: s
     return judge(replace(told, **more), now=NOW)
 
 
-MOVING = replace(WWW, state="syncing", pending=3, progress=ProgressInfo(212 << 20, 400 << 20, 48_000_000, 4))
+MOVING = replace(
+    WWW,
+    state="syncing",
+    pending=3,
+    progress=ProgressInfo(212 << 20, 400 << 20, 48_000_000, 4),
+    lacks=(LackInfo("web2", "web1", 3, 188 << 20),),
+    pending_files=(PendingFileInfo("media/talk.mp4", 400 << 20, "web1", "sending"),),
+)
 HELD = replace(
     CONF,
     state="held",
@@ -95,7 +104,7 @@ SCREENS = {
         status(
             (replace(WEB2, in_sync=False, owed_bytes=188 << 20), GONE),
             (MOVING, CONF),
-            "www: web2 lacks 3 entries that are being sent",
+            "www: web2 lacks 3 entries (188.0 MiB) from web1",
             locks=(LOCK,),
         ),
     ),

@@ -3,7 +3,7 @@
 from hypothesis import strategies as st
 
 from l2sync import frames
-from l2sync.frames.updtree import Call, CallPart, Claim, InternalForm, Positions
+from l2sync.frames.updtree import Backlog, Call, CallPart, Claim, Debt, InternalForm, Positions, TreeSize
 
 
 def unsigned(bits: int) -> st.SearchStrategy[int]:
@@ -36,7 +36,10 @@ pieces = st.builds(
     tuples_of(st.tuples(st.integers(0, 15), digests)),
     tuples_of(st.tuples(octets, digests, digests)),
 )
+debts = st.builds(Debt, unsigned(16), unsigned(64), unsigned(64), unsigned(64), st.booleans(), st.booleans())
 payloads = st.one_of(
+    st.builds(Backlog, unsigned(32), st.booleans(), tuples_of(debts), tuples_of(st.tuples(octets, unsigned(64)))),
+    st.builds(TreeSize, unsigned(64), unsigned(64)),
     st.builds(frames.Digests, tuples_of(pieces)),
     st.builds(frames.Waiting, st.integers(0, 2**32 - 1), tuples_of(octets)),
     st.builds(Call, unsigned(64), st.sampled_from(CallPart), st.binary(max_size=100)),
