@@ -132,18 +132,19 @@ def test_a_deployment_is_undone_and_so_is_the_restore(cluster: Cluster, tab: Pag
     cluster.flush()
     tab.goto(f"{PAGE}#history")
     rows = region(tab, "History").get_by_role("listitem")
-    expect(rows.first).to_contain_text("web1")
-    write(first, bad)
-    (first.tree / "site/p30.php").unlink()
+    earlier = rows.filter(has_text="web1").first
+    expect(earlier).to_be_visible()
+    write(third, bad)  # it has written nothing before, so this is a deployment of its own
+    (third.tree / "site/p30.php").unlink()
     cluster.flush()
-    expect(rows.first).to_contain_text(re.compile("web0.*changed.*added.*deleted"))
+    expect(rows.first).to_contain_text(re.compile("web2.*changed.*added.*deleted"))
     check_screen(tab, "history")
-    rows.nth(1).get_by_role("link", name="Restore to here").click()
+    earlier.get_by_role("link", name="Restore to here").click()
     expect(region(tab, "Preview")).to_contain_text("1 to delete, 1 to bring back, 29 to replace")
     check_screen(tab, "preview")
     # A file that the preview has not shown is not deleted
     late = {"site/late.php": "late"}
-    write(third, late)
+    write(first, late)
     cluster.flush()
     confirm_restore(tab)
     expect(tab.get_by_text("files have changed since the preview")).to_be_visible()

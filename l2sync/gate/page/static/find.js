@@ -14,6 +14,7 @@ const REMARKS = {
   failing: "the newest version cannot be put in place:",
   unreadable: "it cannot be read:",
   ignored: "it is ignored by",
+  excluded: "it is excluded by",
   paused: "the tree is paused:",
   scanning: "the tree is being scanned",
   changed: "it has changed on disk since the last scan",
@@ -24,7 +25,12 @@ const REMARKS = {
 export function loadFind(path) {
   update({ path, matches: null });
   if (!path || isWholePath(path)) find(path);
-  else load("matches", `/search?${new URLSearchParams({ text: readable(path) })}`);
+  if (isSearch(path)) load("matches", `/search?${new URLSearchParams({ text: readable(path) })}`);
+}
+
+/** A tree's name, such as conf, is a whole path, and may also be part of other names. */
+function isSearch(path) {
+  return Boolean(path) && !(isWholePath(path) && /[/:]/.test(readable(path)));
 }
 
 function isWholePath(path) {
@@ -40,7 +46,7 @@ export function findView({ path, why, versions, matches }) {
     h("input", { id: "path", name: "path", value: readable(path), autocomplete: "off", spellcheck: "false", placeholder: "index, or /srv/www/index.html" }),
     h("button", { type: "submit" }, "Find"),
   );
-  const results = path && !isWholePath(path) ? found(matches, path) : [path && account(why), kept(versions, path)];
+  const results = [isSearch(path) && found(matches, path), (!path || isWholePath(path)) && [path && account(why), kept(versions, path)]];
   return [part("find", "Find a file", "What each host has, and what can be brought back", search), results];
 }
 
@@ -123,6 +129,7 @@ function stateText(node, newest) {
     concurrent: `has another version: ${version}`,
     none: "does not know this path",
     "no tree": "does not have this tree",
+    excluded: "does not store this path",
     silent: "did not answer in time",
     unreachable: `cannot be reached${node.last_seen_s === null ? "" : `, last heard ${span(node.last_seen_s)} ago`}`,
   };
