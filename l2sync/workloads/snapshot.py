@@ -53,6 +53,8 @@ class ClusterSnapshot:
         workload, host = self.declared.get(name), self.status.node.name
         run, version = self.runs.get(name, (Run(), 0))
         online = [peer for peer in self.status.peers if peer.state == "online"]
+        tree = self.tree(workload.tree) if workload else None
+        partial = frozenset(tree.partial_hosts if tree else ())
         return PlacementInput(
             host=host,
             declared=workload,
@@ -62,7 +64,7 @@ class ClusterSnapshot:
             engines=engines,
             online=frozenset({host, *(peer.name for peer in online)}),
             tree_state=self.tree_state(workload.tree) if workload else None,
-            equal=frozenset(peer.name for peer in online if workload and workload.tree in peer.trees_in_sync),
+            equal=frozenset(peer.name for peer in online if workload and workload.tree in peer.trees_in_sync) - partial,
             lag=self.lag.lag_ns.get(run.tree, {}),
             load=Counter(run.host for run, _ in self.runs.values() if not run.ended_at),
             taken_at=self.taken_at,
@@ -70,6 +72,7 @@ class ClusterSnapshot:
             offers=self.offers,
             positions=self.lag.positions,
             agent_since=self.status.node.since,
+            partial=partial,
         )
 
     def tree(self, name: str) -> TreeInfo | None:

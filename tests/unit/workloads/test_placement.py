@@ -47,6 +47,14 @@ def test_an_administrator_can_force_one_start() -> None:
     assert start_blocker(replace(inputs, run=change(LAST, generation=1))) != "", "it has been started since"
 
 
+def test_a_partial_host_neither_runs_it_nor_counts_as_a_replica() -> None:
+    forced = change(SHOP, host="web1", forced=True, generation=1)
+    assert "only a part of the tree www" in start_blocker(replace(HERE, declared=forced, partial=frozenset({"web1"})))
+    others = replace(HERE, partial=frozenset({"web2", "web3"}))
+    assert rank(replace(others, declared=change(SHOP, host="web2"))) == 0
+    assert "no other host is known to have it" in start_blocker(replace(others, run=LAST))
+
+
 def order(**changes: object) -> list[str]:
     """The hosts in the order in which they would start it."""
     found = replace(HERE, **changes)
