@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from .entry import DIR, FILE, TOMBSTONE, as_written
 from .exclude_rules import ExcludeRules
-from .merge import is_conflict_copy
 from .paths import ROOT, TreePath, child_path, directories_above
 from .tree import ModTree
 
@@ -21,11 +20,16 @@ class Projection(ModTree):
         super().__init__()
         self._source, self._exclude = source, exclude
         self._records, self._copies_by_name = source._records, source._copies_by_name
-        self._changed = {ROOT}
+        self._changed = {ROOT, *source.conflicts}
         source._change_sets.append(self._changed)
         waiting = [ROOT]
         while waiting:
             waiting += self._copy_children(waiting.pop())
+
+    @property
+    def backlog(self) -> int:
+        """The number of paths that `refresh` has to apply."""
+        return len(self._changed)
 
     def close(self) -> None:
         """Stop following the source."""
@@ -44,9 +48,11 @@ class Projection(ModTree):
         excluded = self._exclude.among(directory, list(children.names()))
         if rows := [row for row in children.rows() if row[1] and row[0] not in excluded]:
             own = self._directories[directory] if directory in self._directories else self._reach(directory)
-            for child, record, digest in rows:
-                own.add(child, record, digest)
-                if self._count_record(record) or is_conflict_copy(TreePath(child)):
+            if not own.extend_if_new(*map(list, zip(*rows, strict=True))):
+                for row in rows:
+                    own.add(*row)
+            for child, record, _ in rows:
+                if self._count_record(record):
                     self._changed.add(child_path(directory, child))
         return [child_path(directory, child) for child in children.deeper - excluded]
 

@@ -66,6 +66,7 @@ name = "t"
 path = "/srv/t"
 ignore = ["*.swp", "cache/"]
 ignore_file = "root"
+exclude = []
 devices = false
 direction = "both"
 owners = "number"

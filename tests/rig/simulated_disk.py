@@ -25,6 +25,7 @@ from l2sync.modtree import (
     refusal,
     tree_path,
 )
+from l2sync.modtree.exclude_rules import NOTHING, ExcludeRules
 from l2sync.node.api import (
     AwaitScans,
     CheckWriters,
@@ -118,6 +119,7 @@ class SimDisk:
     spares: Callable[[TreePath, bool], bool] | None = None
     kept: dict[TreePath, Node] = field(default_factory=dict)
     """Files that other nodes have deleted here, which `GiveBack` restores."""
+    exclude: ExcludeRules = NOTHING
     mute: bool = False
     """Whether `Explain` is never answered."""
 
@@ -187,6 +189,7 @@ class SimDisk:
 
     def setup(self) -> TreeSetup:
         """The tree's state, from which a node starts."""
+        self.index = {path: entry for path, entry in self.index.items() if not self.exclude(path)}
         return TreeSetup(
             self.name,
             "/" + self.name,
@@ -205,6 +208,7 @@ class SimDisk:
             join=self.join,
             join_record=self.join_record,
             last_final=self.last_final,
+            exclude=self.exclude,
         )
 
     def lose_state(self, replica: int) -> None:
@@ -219,7 +223,7 @@ class SimDisk:
             looked = [p for p in looked if any(covers(path, p) for path in paths)]
         found = []
         for path in looked:
-            if path in self.cannot_read:
+            if path in self.cannot_read or self.exclude(path):
                 continue
             seen = self._observe(path)
             old = self.index.get(path)

@@ -53,7 +53,7 @@ FAULTS = {
 }
 """The operations, each with its weight."""
 OPERATIONS = {*CHANGES, *COMMANDS, *FAULTS, "unpack", "odd", "mkfifo", "decide", "snapshot"} - {"remake"}
-OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", "wipe", OUTAGE, BUSY_LOGS}
+OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", "wipe", "exclude", OUTAGE, BUSY_LOGS}
 """All that a scenario may have."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
@@ -80,6 +80,7 @@ _SERVERS = 0.15
 """The share of scenarios with an episode of `_on_a_server`."""
 _TRANSFERS = 0.005
 """The share of scenarios in which a small write meets a transfer that lasts far longer than the write may take."""
+_EXCLUDES = ("/d/", "s/", "/d/s/", "f", "/d/f /a", "/e/ g", "/* !/d/", "/d/* !/d/g")
 _UDP = 0.12
 """The share of scenarios over UDP, of those that have neither an old release nor a standby interface."""
 
@@ -99,6 +100,24 @@ def make_udp(seed: int) -> Scenario:
         return scenario
     operations = _with_large_files(list(scenario.operations), rng) if rng.random() < 0.6 else scenario.operations
     return replace(scenario, operations=tuple(operations), udp="unicast")
+
+
+def make_partial(seed: int) -> Scenario:
+    """A scenario in which some hosts exclude paths, and change their patterns. Host 0 has the whole tree."""
+    scenario, rng = _over_ethernet(seed), Random(f"parts {seed}")
+    hosts = max(scenario.hosts, rng.choice((2, 3, 3, 4)))
+    excludes = [rng.choice(_EXCLUDES), *(rng.choice(("", rng.choice(_EXCLUDES))) for _ in range(hosts - 2))]
+    rng.shuffle(excludes)
+    # The judges of flush and of a server's episodes assume that all hosts have all files.
+    operations = [
+        op for op in scenario.operations if op.do in {*CHANGES, *COMMANDS, *FAULTS, "unpack", "snapshot"} - {"flush"}
+    ]
+    for _ in range(rng.choice((0, 0, 1, 2))):
+        patterns = rng.choice(("", rng.choice(_EXCLUDES)))
+        times = {"ms": rng.choice(_OUTAGES_MS), "after_ms": rng.choice(_GAPS_MS)}
+        change = Operation("exclude", rng.randrange(1, hosts), other=patterns, n=rng.randrange(2), **times)
+        operations.insert(rng.randint(0, len(operations)), change)
+    return replace(scenario, hosts=hosts, released=(), operations=tuple(operations), excludes=("", *excludes))
 
 
 def _over_ethernet(seed: int) -> Scenario:

@@ -258,6 +258,7 @@ class Host:
         self._job_steps = 0
         self._races: dict[int, trio.Event] = {}
         """By the number of a job's step: what the operations wait for that are to race with it."""
+        self.exclude = "".join(world.scenario.excludes[number : number + 1]).split()
         self.configure(invited=False)
 
     @property
@@ -287,6 +288,8 @@ class Host:
             tree["keep_versions_size"] = f"{self.world.scenario.versions_kib}K"
         if self.world.scenario.max_conflicts:
             tree["max_conflicts"] = self.world.scenario.max_conflicts
+        if self.exclude:
+            tree["exclude"] = self.exclude
         if has_names(self.world.scenario):
             tree["owners"] = "name"
         key, trees = str(self.world.key_file), [(TREE, str(self.disk.root))]

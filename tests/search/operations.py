@@ -223,6 +223,12 @@ class Faults:
             if op.n:
                 self._host.package = CURRENT
 
+    async def exclude(self, op: Operation) -> None:
+        """Restart the agent with the patterns in ``other``. ``n``: it is killed."""
+        async with self._down(op, kill=bool(op.n)):
+            self._host.exclude = op.other.split()
+            self._host.configure(invited=False)
+
     async def unplug(self, op: Operation) -> None:
         """Pull the cable, which the host notices."""
         with self._world.trouble(self._host, "cut"):

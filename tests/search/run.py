@@ -27,6 +27,7 @@ from .host import CURRENT, Host, current_agent, replace_io
 from .judges import REFUSED_OWNER
 from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
+from .partial_hosts import PartialWorld
 from .runner import RELEASED
 from .scenario import Operation, Outcome, Scenario
 from .simulated_hashing import SimulatedHashing
@@ -67,7 +68,7 @@ def run(scenario: Scenario, finish: Callable[[Outcome], NoReturn]) -> None:
 def _run(scenario: Scenario, finish: Callable[[Outcome], NoReturn], main: Callable[[World], Awaitable[None]]) -> None:
     kernel.own_mounts()
     kernel.mount_tmpfs(_HOME, 1 << 20)
-    world = World(scenario, _HOME, finish)
+    world = (PartialWorld if scenario.excludes else World)(scenario, _HOME, finish)
     if scenario.hashing_ms:
         SimulatedHashing(scenario.seed, scenario.hashing_ms, lambda: world.working).install()
     SimulatedStaging(scenario.seed, scenario.staging_ms, lambda: world.working).install()
@@ -201,6 +202,8 @@ async def _attend(world: World, host: Host) -> Status | None:
             if tree.paused_until is not None:
                 await Commands(host).resume()
             for failure in tree.failing:
+                if isinstance(world, PartialWorld):
+                    world.attend(host, failure.path, failure.reason)
                 if failure.reason.endswith(_BY_HAND):
                     _set_by_hand(host, failure.path)
             asks = host.in_doubt and any(problem.code == "held" for problem in status.problems)

@@ -63,6 +63,8 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """If set, it replaces the value that `l2sync init` writes."""
     approve: bool = False
     """Whether the administrator approves what is rightly held at the end. If not, he restores it."""
+    excludes: tuple[str, ...] = ()
+    """If set, each host's `exclude`, with spaces between the patterns. `partial_hosts` then judges the run."""
 
     def save(self, file: Path) -> None:
         """Write it with one line for each operation."""

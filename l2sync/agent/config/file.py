@@ -30,6 +30,7 @@ MAX_NAME = 255
 """The most bytes in the name of a cluster or a node, because of its field in frames."""
 MAX_TREES = 1000
 """Each ping has the states of all trees, and has at most 64 KiB."""
+MAX_PARTIAL_TREES = 100
 MAX_TREE_NAME = 64
 """The most bytes in a tree's name, because it is part of a file name."""
 MAX_INTERFACE = 15
@@ -499,6 +500,9 @@ class _Reader(TableReader):
             return
         from l2sync.modtree.exclude_rules import MAX_BYTES  # see `pattern_faults`
 
+        if len(partial) > MAX_PARTIAL_TREES:
+            reason = f"more than {MAX_PARTIAL_TREES} trees have it"
+            self.fault(f"{partial[-1][0]}.exclude", reason, "sync a directory that contains several of them")
         if sum(len(one.encode()) + 1 for _, tree in partial for one in tree.exclude) > MAX_BYTES:
             reason = f"the patterns of all trees have more than {MAX_BYTES:,} bytes"
             self.fault(f"{partial[-1][0]}.exclude", reason, "exclude whole directories, or use wildcards")
@@ -585,6 +589,10 @@ def _exclude_faults(tree: TreeSection) -> Iterator[str]:
     from l2sync.modtree.exclude_rules import exclude_faults  # see `pattern_faults`
 
     yield from list(pattern_faults(tree.exclude)) or exclude_faults(tree.exclude)
+    root = os.path.normpath(tree.path)
+    for pattern in tree.exclude:
+        if pattern.startswith(root + "/") and (relative := pattern.removeprefix(root)) != "/":
+            yield f"{pattern!r} begins with the tree's path, but a leading / stands for its root: write {relative!r}"
 
 
 def _feed_faults(feed: FeedSection, trees: list[str]) -> Iterator[tuple[str, str]]:

@@ -15,6 +15,9 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness
 from l2sync.node.tree.shared_tree import SharedTree
 
+_MAX_PROJECTIONS = 512
+"""Limit for all trees together, so that peers can't make this node's pings too large."""
+
 
 class DigestAnnouncer(Component):
     """Announces the trees' digests when they may have changed. ``sending``: whether a tree has an outgoing batch."""
@@ -89,10 +92,11 @@ class DigestAnnouncer(Component):
         self._partial = {peer.session for peer in partial}
         for at, shared in enumerate(self.ctx.trees.values()):
             states += _extensions(shared)
-            states += shared.parts.announcements(partial)
             if shared.setup.exclude:
                 states += pattern_states(states[at], shared.setup.exclude.text)
                 states[at] = replace(states[at], state=TreeReadiness.PAUSED)
+        projections = [one for shared in self.ctx.trees.values() for one in shared.parts.announcements(partial)]
+        states += projections[:_MAX_PROJECTIONS]
         if self.ctx.features:
             states.append(features_state(self.ctx.features))
         self.ctx.cluster.announce(states, now)

@@ -65,5 +65,7 @@ def compare(standing: Standing, newest: Standing) -> str:
     """Compare a node's version with the newest one. Returns "same", "older" or "concurrent"."""
     order = VersionVector(standing.version).compare(VersionVector(newest.version))
     if order is Order.EQUAL:
-        return "same" if standing.state == newest.state else "concurrent"
+        # A deleted directory lingers only on the hosts that have something in it.
+        lingers = {standing.kind, newest.kind} == {Kind.DIR, Kind.TOMBSTONE} and bool(standing.version)
+        return "same" if standing.state == newest.state or lingers else "concurrent"
     return "older" if order is Order.BEFORE else "concurrent"

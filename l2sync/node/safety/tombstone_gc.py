@@ -132,7 +132,8 @@ class TombstoneGc(Component):
     def _awaits_rest(self, shared: SharedTree) -> bool:
         """Whether only partial peers have confirmed the tree, while another node may know more of the rest."""
         states = [readiness(state) for peer, state in self.ctx.sharing(shared) if shared.parts.is_covered_by(peer)]
-        return TreeReadiness.READY not in states and bool(states or self.ctx.absent() or self.ctx.left_out(shared))
+        is_one_unheard = self.ctx.absent() or self.ctx.left_out(shared) or not self.ctx.knows_company()
+        return TreeReadiness.READY not in states and bool(states or is_one_unheard)
 
     def _end_rejoin(self, shared: SharedTree) -> None:
         """Neither equal digests nor a user's decision say anything of what is unread: that stays suspect."""

@@ -14,6 +14,8 @@ from l2sync.modtree.projection import Projection
 
 MAX_PARTS = 32
 """Limit on the different rules of a tree's online peers. Each costs a `Projection`."""
+_MAX_BACKLOG = 10_000
+"""An offline peer's projection is kept for so many changes. Building a large one may itself make the peer time out."""
 _DIGEST = 16
 
 
@@ -91,9 +93,12 @@ class PeerParts:
         return replace(state, digest=digest, entries=theirs.entries + self._tree.alive - view.alive)
 
     def announcements(self, peers: Iterable[Peer]) -> Iterator[TreeState]:
-        """The extensions of a ping with the `view` of each of these peers. All other projections are freed."""
+        """The extensions of a ping with the `view` of each of these peers. Other projections may be freed."""
         partial = {self._text(peer): peer for peer in peers if not self.is_covered_by(peer)}
         for text in self._rules.keys() - partial.keys():
+            idle = self._projections.get(text)
+            if idle is not None and idle.backlog < _MAX_BACKLOG and len(self._rules) < MAX_PARTS // 2:
+                continue
             del self._rules[text]
             if text in self._projections:
                 self._projections.pop(text).close()
