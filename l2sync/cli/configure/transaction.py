@@ -108,7 +108,7 @@ class Transaction:
         """Write a text that `check` has accepted, and put it in force. Returns notes for the user. Raises Failure."""
         new, before = parse_config(text, self.file), self.agent.status()
         warnings = _all_faults(self._old) if self._old else []
-        is_active = is_for_service(new) and unit_properties(_AGENT, "ActiveState").get("ActiveState") == "active"
+        is_active = is_for_service(new) and _is_active(_AGENT)
         if is_active and self._old and _needs_restart(self._old, new):
             self.agent.reload()  # a restart would accept a key file that cuts off other hosts
         original = write_edited(self.agent.file, self.text, text, "remove the cause, and repeat the command")
@@ -156,10 +156,15 @@ class Transaction:
             return []
         if not is_for_service(new):
             return ["If a gate runs, send it SIGHUP to apply the change."]
-        if unit_properties(_GATE, "ActiveState").get("ActiveState") != "active":
+        if not _is_active(_GATE):
             return ["No gate runs. To start it: l2sync service enable gate"]
         systemctl("reload", "--", _GATE)
         return [f"reloaded {_GATE}"]
+
+
+def _is_active(unit: str) -> bool:
+    # Each reload of the agent leaves its own unit and the gate's "reloading" for a moment.
+    return unit_properties(unit, "ActiveState").get("ActiveState") in ("active", "reloading")
 
 
 def _needs_restart(old: Config, new: Config) -> bool:

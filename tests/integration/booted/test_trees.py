@@ -33,9 +33,10 @@ def test_trees_and_settings_change_on_a_plain_and_a_hardened_host(hosts: Hosts) 
 
         plain.do("l2sync config set cluster.transport ethernet udp && systemctl is-active l2sync.socket")
         hardened.do("l2sync service enable gate")
-        assert "reloaded l2sync-gate" in hardened.do("l2sync config set gate.others none")
+        assert "reloaded l2sync-gate" in hardened.do("l2sync config set gate.names trees2.example")
         assert "restarted" in plain.do("l2sync config set node.control_socket /run/l2sync/other.sock")
         plain.do("l2sync flush www")
+        hardened.do("systemctl is-active l2sync-gate")
     finally:
         plain.remove()
         hardened.remove()
