@@ -42,6 +42,7 @@ def cluster(hosts: int, loss: float = 0, old: int | None = None) -> World:
         node(host).outgoing_batches.pacing.limit(1_000_000)
         context = node(host).ctx
         context.settings = replace(context.settings, batch_bytes=FILE * 3 // 2, push_bytes=FILE // 8)
+        context.trees["www"].settings = context.settings
         context.features = ALL_FEATURES ^ BACKLOGS if host.number == old else ALL_FEATURES
     world.run(5 * SECOND)
     return world
@@ -86,6 +87,7 @@ def test_all_hosts_know_the_whole_size_and_the_time_left(sizes: list[int], loss:
     deploy(world, sizes)
     samples = follow(world)
     assert_true(samples, sum(sizes))
+    assert len(sizes) > 50 or all(one.status.trees[0].pending_files[-1].state == "queued" for one in samples[:3])
     for _, _, status in samples:
         (tree,) = status.trees
         assert tree.up_to_date == ("web0",) and not any(peer.in_sync for peer in status.peers)

@@ -239,7 +239,7 @@ class Requests(Component):
             explained = {name for one in lacks for name in (one.node, one.source)}
             for peer, state in self.ctx.comparable(shared):
                 if state.digest != shared.digest:
-                    if peer.name not in explained:
+                    if peer.name not in explained or self.outgoing_batches.refused_paths.of(shared, peer.id):
                         lines.append(f"{shared.name}: {peer.name} {self._what(shared, peer.id, state.entries)}")
                 elif (unsure := _CANNOT_TELL.get(readiness(state))) is not None:
                     lines.append(f"{shared.name}: {unsure} on {peer.name}")

@@ -168,7 +168,8 @@ class TransferProgress(Component):
         if debts := tuple(sending.backlog.debts(unscanned)):
             # The names of unscanned files stay here: an ignore file that the scan has yet to read may cover them.
             files = tuple(sending.backlog.queued_files(_MAX_REPORTED_FILES))
-            report = Backlog(self.outgoing_batches.last_number, bool(unscanned and unscanned.groups()), debts, files)
+            last_batch = max((batch.number for batch in sending.backlog.batches()), default=0)
+            report = Backlog(last_batch, bool(unscanned and unscanned.groups()), debts, files)
         body = pack_updtree(shared.tag, 0, report)
         if refreshes := bool(debts) and now >= sending.refresh_at:
             sending.refresh_at = now + _REFRESH
@@ -209,10 +210,7 @@ class TransferProgress(Component):
         me = self.ctx.cluster.id
         debts = {one.node: one for one in message.debts if one.node == me or one.node in self.ctx.cluster.peers}
         if (own := debts.get(me)) is not None:
-            # Only the receiver knows what is still in flight, or was lost.
-            batches = (b for b in self._incoming(shared) if b.peer == sender.id and b.number <= message.last_batch)
-            missing = sum(_missing(batch) for batch in batches if batch.content is ContentState.FETCHING)
-            debts[me] = replace(own, size=max(own.size, own.queued + missing))
+            debts[me] = self._corrected(own, shared, sender.id, message.last_batch)
             state.received_at_report = self.incoming_batches.received[shared.name]
             if not self.ctx.cluster.congested(sender.id):
                 common = shared.parts.view(peer)
@@ -222,6 +220,15 @@ class TransferProgress(Component):
             state.expiries[sender.session] = now + 3 * max(_REFRESH, self._report_interval)
         else:
             state.reports.pop(sender.session, None)
+
+    def _corrected(self, debt: Debt, shared: SharedTree, peer: int, last_batch: int) -> Debt:
+        """A debt to this node, with what only a receiver knows: which chunks it needs, and which have arrived."""
+        of_peer = (one for one in self.incoming_batches.batches.values() if one.shared is shared and one.peer == peer)
+        batches = {batch.number: batch for batch in of_peer if batch.number <= last_batch}
+        known = [batch for batch in batches.values() if batch.staged or batch.content is ContentState.FETCHING]
+        size = debt.queued + sum(map(_missing, known))
+        knows_all = last_batch in batches and len(known) == len(batches)
+        return replace(debt, size=size if knows_all else max(size, debt.size))
 
     def cluster_reported(self, event: Event, now: int) -> None:
         """Forget a peer that is offline."""
