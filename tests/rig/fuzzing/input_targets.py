@@ -23,6 +23,7 @@ from l2sync.agent.control.server import ControlServer
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.node_runtime import open_tree
 from l2sync.agent.runtime.driver import Driver
+from l2sync.agent.runtime.peer_calls import PeerCalls
 from l2sync.base.formats import LaterFormat
 from l2sync.frames import KEY_SIZE, LocalError, format_key, load_keys
 from l2sync.modtree import TreePath, to_entry
@@ -91,6 +92,9 @@ class _Answers:
         store = SimpleNamespace(warnings=(), history=history, allow_mount=lambda place: "it is right")
         store.mounts, store.options = None, SimpleNamespace(copies_aside=False)
         store.open_files = SimpleNamespace(writers=SimpleNamespace(warning=None))
+        store.ignore_rules = SimpleNamespace(approve_deletion=lambda place: None)
+        self.cluster = SimpleNamespace(cluster_state=SimpleNamespace(online=list))
+        self.peer_calls, self.trees = PeerCalls(self.ask, lambda make: None, list), dict[str, object]()
         self.tree_executors = {"t": SimpleNamespace(store=store, worker=self, name="t")}
 
     def status(self, now: int) -> Status:
