@@ -80,10 +80,11 @@ class TreeHistory:
         result, missing = self.restore_deleted(paths, {})
         return result.changed, missing
 
-    def read_chunks(self, wanted: Iterable[WantedChunk]) -> list[bytes | None]:
-        """Read chunks from kept versions; None for one that none has. Raises Paused."""
+    def read_chunks(self, wanted: Iterable[WantedChunk], search: bool) -> list[bytes | None]:
+        """Read chunks from kept versions; see `KeptContent.read`. Raises Paused."""
         with self._access.trusted() as beneath:
-            return list(map(self._versions.content(beneath).read, wanted))
+            content = self._versions.content(beneath)
+            return [content.read(one, search) for one in wanted]
 
     def refused(self, entries: Iterable[Entry]) -> dict[TreePath, str]:
         """The portable entries that a commit would refuse for their owners or rights, with reasons. Raises Paused."""

@@ -15,7 +15,9 @@ import pytest
 from l2sync.cli.base.connection import named
 from l2sync.client.errors import RequestFailed
 from l2sync.schema.history import RestoreBeforeQuery
-from tests.rig.agents import Cluster
+from tests.rig.agents import Cluster, wait
+
+from .test_earlier_version import unpack
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 MORE = "keep_versions_days = 7\n"
@@ -260,6 +262,36 @@ def test_a_host_that_was_away_restores_what_it_never_had(site, how):
     site.cluster.settle()
     site.restore(before, host=2)
     assert site.state() == good
+
+
+@pytest.mark.extended
+def test_a_restore_whose_agent_is_killed_is_finished_by_the_same_line(site):
+    before, good = site.run("for n in $(seq 3000); do echo $PWD $n > $n; done"), site.state()
+    site.run("for n in $(seq 3000); do echo bad $n > $n; done")
+    agent = site.agents[0]
+    words = "restore", f"www:{site.name}", "--before", before, "--yes", "--socket", str(agent.socket)
+    with subprocess.Popen(agent.command(*words), stdout=subprocess.DEVNULL):
+        assert wait(lambda: "bad" not in (agent.tree / site.name / "1").read_text())
+        agent.end(signal.SIGKILL)
+    agent.start()
+    site.cluster.settle()
+    site.restore(before)
+    assert site.state() == good
+
+
+def test_an_agent_of_the_last_release_takes_a_restore_and_is_named(place):
+    with Cluster(2, place, more=MORE) as cluster:
+        cluster.agents[1].code = unpack("dc18690b", place / "earlier")
+        cluster.start()
+        cluster.settle()
+        site = Site(cluster, "site")
+        before = site.run("echo 1 > ours; echo 2 > theirs")
+        site.run("echo 3 > ours")
+        site.run("echo 4 > theirs; echo 5 > new", host=1)
+        hint = "the versions on web1 are not known: it runs 0.2.0 or earlier"
+        assert hint in site.restore(before, code=1).stderr
+        assert {path: one[0] for path, one in site.state().items()} == {".": None, "ours": b"3\n", "theirs": b"2\n"}
+        assert all(hint in cluster.agents[0].ask(name, "www:site/ours").stderr for name in ("versions", "restore"))
 
 
 def random_script(rng):

@@ -53,5 +53,7 @@ class ChunksCall(TreeCall, frozen=True, tag="chunks"):
     """The reply lists ``count`` bytes from ``skip`` on of each chunk; None for one that isn't kept."""
 
     chunks: list[WantedChunk]
+    search: bool = False
+    """Whether the versions of other paths are read, too."""
     skip: int = 0
     count: int = MAX_PAGE_SIZE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
+from itertools import product
 from pathlib import Path
 
 import trio
@@ -83,10 +83,9 @@ class ClusterHistory:
 
         async def ask(host: str) -> None:
             call = VersionsCall(*self._tree, path, int(min(max(since, 0), 9e9) * 1e9))
-            remote = partial(self._calls.call, host, reply=VersionsPage, timeout_s=TIMEOUT_S)
             try:
                 for _ in range(_MAX_PAGES):
-                    page = await (self._local.versions(call) if host == self.own_name else remote(call))
+                    page = await self._versions_on(host, call)
                     where = self._tree[0], str(root)
                     found[host] += (KeptVersion(*where, display_path(one[0]), *one, (host,)) for one in page.versions)
                     if page.rest is None:
@@ -100,15 +99,20 @@ class ClusterHistory:
                 nursery.start_soon(ask, host)
         return [one for some in found.values() for one in some]
 
+    async def _versions_on(self, host: str, call: VersionsCall) -> VersionsPage:
+        if host == self.own_name:
+            return await self._local.versions(call)
+        return await self._calls.call(host, call, VersionsPage, TIMEOUT_S)
+
     async def fetch(self, chunks: Mapping[int, WantedChunk], sink: Sink, probe: bool = False) -> None:
         """Pass each chunk that any host keeps to ``sink``. ``probe``: only find the hosts, and pass no content."""
         missing = dict(chunks)
-        for host in self._hosts:
+        for search, host in product((False, True), self._hosts):
             queue = list(missing)[::-1]
             while queue and host not in self._failures:
                 numbers = _take(queue, missing, 8 * MAX_PAGE_SIZE if probe else self._windows[host])
                 try:
-                    found = await self._read(host, [missing[number] for number in numbers], probe)
+                    found = await self._read(host, [missing[number] for number in numbers], search, probe)
                 except CallFailed as error:
                     self._failures[host] = str(error)
                     break
@@ -118,14 +122,14 @@ class ClusterHistory:
                 if arrived:
                     await sink(host, arrived)
 
-    async def _read(self, host: str, wanted: list[WantedChunk], probe: bool) -> list[bytes | None]:
+    async def _read(self, host: str, wanted: list[WantedChunk], search: bool, probe: bool) -> list[bytes | None]:
         """Raises CallFailed."""
         length = 0 if probe else max([one.length for one in wanted])
         if host == self.own_name:
-            return await self._local.chunks(ChunksCall(*self._tree, wanted, 0, length))
+            return await self._local.chunks(ChunksCall(*self._tree, wanted, search, 0, length))
         began, parts = trio.current_time(), list[list[bytes | None]]()
         for skip in range(0, length or 1, MAX_PAGE_SIZE):
-            call = ChunksCall(*self._tree, wanted, skip, min(length, MAX_PAGE_SIZE))
+            call = ChunksCall(*self._tree, wanted, search, skip, min(length, MAX_PAGE_SIZE))
             parts.append(await self._calls.call(host, call, list[bytes | None], TIMEOUT_S))
             if len(parts[-1]) != len(wanted):
                 raise CallFailed("its reply is malformed")

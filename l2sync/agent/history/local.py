@@ -108,7 +108,7 @@ class LocalHistory:
         if sum([abs(one.length) for one in call.chunks]) > MOST_CHUNK:
             raise CallFailed("too much content was asked for at once")
         try:
-            found = await executor.worker.run(lambda: executor.store.history.read_chunks(call.chunks))
+            found = await executor.worker.run(lambda: executor.store.history.read_chunks(call.chunks, call.search))
         except _ERRORS as error:
             raise CallFailed(reason_of(error)) from None
         return [data and data[call.skip : call.skip + call.count] for data in found]

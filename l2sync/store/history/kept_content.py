@@ -1,22 +1,19 @@
-"""Finds content among the kept versions by its hash. Who doesn't know the hash gets nothing."""
+"""Finds content among the kept versions by its hash."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
-from itertools import islice
 from typing import NamedTuple
 
-from l2sync.base.time_units import SECOND
-from l2sync.modtree import Kind, TreePath, chunk_hash, name
+from l2sync.modtree import Kind, TreePath, chunk_hash
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.tree_root import Beneath
 
 from .kept import Kept
 from .retention import Retention
 
-_MAX_CANDIDATES = 16
-"""The versions that are read for one chunk, of each kind of likeness."""
+_MAX_OF_PATH = 4
+"""The versions of the chunk's own path that are tried first."""
 
 
 class WantedChunk(NamedTuple):
@@ -35,40 +32,45 @@ class KeptContent:
 
     def __init__(self, beneath: Beneath, retention: Retention) -> None:
         self._beneath, self._retention = beneath, retention
-        self._alike: dict[tuple[int, bytes | int], list[Kept]] | None = None
+        self._by_size: dict[int, list[Kept]] | None = None
+        self._hashes: dict[tuple[int, int, int], dict[bytes, Kept]] = {}
+        """By the size of a file and a chunk's offset and length: the version that has each hash there."""
 
-    def read(self, wanted: WantedChunk) -> bytes | None:
-        """The chunk; None if no version has it. Never raises OSError."""
+    def read(self, wanted: WantedChunk, search: bool) -> bytes | None:
+        """The chunk; None if it isn't found. Never raises OSError.
+
+        ``search``: read all versions of the file's size, since it may have been moved, or have had other hard links.
+        """
         if not 0 <= wanted.offset < wanted.offset + wanted.length <= wanted.size:
             return None
-        for kept in self._candidates(wanted):
-            try:
-                fd = self._beneath.open(kept.place, READ)
-                try:
-                    data = os.pread(fd, wanted.length, wanted.offset)
-                finally:
-                    os.close(fd)
-            except OSError:
-                continue
-            if chunk_hash(data) == wanted.hash:
+        for kept in self._search(wanted) if search else self._of_path(wanted):
+            if chunk_hash(data := self._read(kept, wanted)) == wanted.hash:
                 return data
         return None
 
-    def _candidates(self, wanted: WantedChunk) -> Iterator[Kept]:
-        """Those of the path, then those that the file may have become by a rename, or had as hard links."""
-        yield from _nearest([one for one in self._retention.of_path(wanted.path) if one.size == wanted.size], wanted)
-        if self._alike is None:
-            self._alike = {}
-            for kept in self._retention.newest_first():
+    def _of_path(self, wanted: WantedChunk) -> list[Kept]:
+        versions = [one for one in self._retention.of_path(wanted.path) if one.size == wanted.size]
+        if len(versions) > 1:
+            versions.sort(key=lambda one: abs(one.mtime_ns - wanted.mtime_ns))
+        return versions[:_MAX_OF_PATH]
+
+    def _search(self, wanted: WantedChunk) -> list[Kept]:
+        if self._by_size is None:
+            self._by_size = {}
+            for kept in self._retention:
                 if kept.kind is Kind.FILE:
-                    for key in (name(kept.path), kept.mtime_ns, kept.mtime_ns // SECOND):
-                        self._alike.setdefault((kept.size, key), []).append(kept)
-        for key in (wanted.mtime_ns, name(wanted.path), wanted.mtime_ns // SECOND):
-            yield from islice(self._alike.get((wanted.size, key), ()), _MAX_CANDIDATES)
+                    self._by_size.setdefault(kept.size, []).append(kept)
+        if (key := (wanted.size, wanted.offset, wanted.length)) not in self._hashes:
+            self._hashes[key] = {chunk_hash(self._read(one, wanted)): one for one in self._by_size.get(wanted.size, ())}
+        found = self._hashes[key].get(wanted.hash)
+        return [] if found is None else [found]
 
-
-def _nearest(versions: list[Kept], wanted: WantedChunk) -> Iterable[Kept]:
-    """A version has the file's time, unless only that was changed before it was replaced."""
-    if len(versions) > 1:
-        versions.sort(key=lambda one: abs(one.mtime_ns - wanted.mtime_ns))
-    return versions[: _MAX_CANDIDATES**2]
+    def _read(self, kept: Kept, wanted: WantedChunk) -> bytes:
+        try:
+            fd = self._beneath.open(kept.place, READ)
+            try:
+                return os.pread(fd, wanted.length, wanted.offset)
+            finally:
+                os.close(fd)
+        except OSError:
+            return b""

@@ -55,8 +55,8 @@ class Retention:
     def oldest(self) -> Kept | None:
         return next(iter(self._by_age), None)
 
-    def newest_first(self) -> Iterator[Kept]:
-        return reversed(self._by_age)
+    def __iter__(self) -> Iterator[Kept]:
+        return iter(self._by_age)
 
     def of_path(self, path: TreePath) -> Iterable[Kept]:
         """The series of a file."""

@@ -48,7 +48,7 @@ class L2sync(Watcher):
     """Agents that run all the time; a transfer is what they do by themselves when the tree changes."""
 
     name = "l2sync"
-    scenarios = Watcher.scenarios | {"idle", "million", "storm", "killed"} | _IN_PROCESS
+    scenarios = Watcher.scenarios | {"idle", "million", "storm", "killed", "undo"} | _IN_PROCESS
     build: ClassVar[Build] = Build(paths=(builds.ROOT,))
     destination: ClassVar[str] = "broadcast"
     network: ClassVar[str] = ETHERNET

@@ -15,6 +15,7 @@ from benchmarks.scenarios.replay import REPLAY
 from benchmarks.scenarios.source import SOURCE, SOURCE_TMPFS
 from benchmarks.scenarios.storm import STORM
 from benchmarks.scenarios.sweeps import LOSS, RECEIVERS, SLOW
+from benchmarks.scenarios.undo import UNDO
 from benchmarks.scenarios.wide import WIDE
 from benchmarks.scenarios.written import CP
 
@@ -24,6 +25,7 @@ _ALL = (
     EDITS,
     SOURCE,
     SOURCE_TMPFS,
+    UNDO,
     LATENCY,
     IDLE,
     SETTLE0,

@@ -15,12 +15,12 @@ from benchmarks.stage import Bench, Stage
 PACKAGE = "linux-source-6.1"
 ARCHIVE = Path(f"/usr/src/{PACKAGE}.tar.xz")
 _DIRECTORIES = ("kernel", "fs", "net", "include", "Documentation", "tools")
-_RATE = 1000.0
+RATE = 1000.0
 _SPACE = 300 << 20
 """The bytes that one copy takes, in whole pages."""
 
 
-def _unpacked() -> Path:
+def unpacked() -> Path:
     """The directories, unpacked into the cache once for each version of the package. Raises Unable."""
     if not ARCHIVE.exists():
         raise Unable(f"not installed: {PACKAGE}; tools/bench --install installs it")
@@ -37,7 +37,7 @@ def _deploy(stage: Stage, scenario: str, release: str, label: str) -> Result:
     result, prepared = stage.result(scenario, label), stage.peer.folder / "prepared"
     (prepared / release).mkdir(parents=True)
     count = max(1, round(len(_DIRECTORIES) * stage.sizes.source_share))
-    subprocess.run(["cp", "-a", *(_unpacked() / name for name in _DIRECTORIES[:count]), prepared / release], check=True)
+    subprocess.run(["cp", "-a", *(unpacked() / name for name in _DIRECTORIES[:count]), prepared / release], check=True)
     sizes = [path.stat().st_size for path in prepared.rglob("*") if path.is_file() and not path.is_symlink()]
     result.payload = sum(sizes)
     stage.touch_memory(_SPACE)
@@ -49,19 +49,19 @@ def _deploy(stage: Stage, scenario: str, release: str, label: str) -> Result:
     return result
 
 
-def _as_after_init(peer: Peer) -> None:
+def as_after_init(peer: Peer) -> None:
     if isinstance(peer, L2sync):
         peer.tree_settings = peer.build.initial_tree_settings()
 
 
 def _on_disk(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
-    with bench.on_disk().stage(kind, bench.conditions(rate=_RATE), before=_as_after_init) as stage:
+    with bench.on_disk().stage(kind, bench.conditions(rate=RATE), before=as_after_init) as stage:
         yield _deploy(stage, "source", "release-1", "first release")
         yield _deploy(stage, "source", "release-2", "equal release")
 
 
 def _in_memory(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
-    with bench.stage(kind, bench.conditions(rate=_RATE), before=_as_after_init) as stage:
+    with bench.stage(kind, bench.conditions(rate=RATE), before=as_after_init) as stage:
         yield _deploy(stage, "source-tmpfs", "release-1", "")
 
 
