@@ -28,10 +28,15 @@ def has_marker(root: str) -> bool:
     return os.path.lexists(os.path.join(os.fsencode(root), MARKER))
 
 
+def index_files(config: Config, tree: str) -> list[Path]:
+    """The files that a tree's index may consist of."""
+    return [Path(f"{index}{end}") for index in _indexes(config, tree) for end in ("-wal", "-shm", "")]
+
+
 def retire_state(config: Config, tree: str) -> None:
     """Move a tree's state to ``removed/NAME`` in the state directory, in place of an earlier one. Raises OSError."""
     indexes, target = _indexes(config, tree), _retired(config, tree)
-    files = [Path(f"{index}{end}") for index in indexes for end in ("-wal", "-shm", "")]
+    files = index_files(config, tree)
     files += [indexes[0].with_name(f"{tree}.{suffix}") for suffix in _SUFFIXES]
     if files := [file for file in files if file.exists()]:
         shutil.rmtree(target, ignore_errors=True)

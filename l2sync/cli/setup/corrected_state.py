@@ -13,9 +13,9 @@ from l2sync.agent.config.file import Config
 from l2sync.agent.host.instance_lock import only_agent
 from l2sync.agent.host.join_marks import is_joining, join_file, mark_invited
 from l2sync.agent.host.node_ids import NODES
+from l2sync.agent.tree_state import has_marker, index_files
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.systemctl import systemctl
-from l2sync.store.tree_store import index_place
 
 from .corrections import has_met_others
 from .first_start import UNIT, is_service_active
@@ -54,16 +54,11 @@ def _moves(old: Config, new: Config) -> Iterator[tuple[Path, Path]]:
         yield _aside(state_dir / NODES.name)
     for before, after in zip(old.trees, new.trees, strict=True):
         if before.name != after.name:
-            yield from map(_aside, [*_index_files(state_dir, after.name), state_dir / join_file(after.name).name])
-            yield from zip(_index_files(state_dir, before.name), _index_files(state_dir, after.name), strict=True)
-        elif before.path != after.path and not os.path.lexists(Path(after.path, ".l2sync")):
+            yield from map(_aside, [*index_files(old, after.name), state_dir / join_file(after.name).name])
+            yield from zip(index_files(old, before.name), index_files(old, after.name), strict=True)
+        elif before.path != after.path and not has_marker(after.path):
             # Unless the directory was moved, the index would take the new root for a disk that is not mounted.
-            yield from map(_aside, _index_files(state_dir, before.name))
-
-
-def _index_files(state_dir: Path, tree: str) -> list[Path]:
-    places = (index_place(state_dir, tree, by_name) for by_name in (False, True))
-    return [Path(f"{place}{suffix}") for place in places for suffix in ("", "-wal", "-shm", "-journal")]
+            yield from map(_aside, index_files(old, before.name))
 
 
 def _aside(file: Path) -> tuple[Path, Path]:

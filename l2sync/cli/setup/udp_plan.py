@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from l2sync.agent.config.file import MAX_PEERS, ClusterSection
 from l2sync.base.peer_address import parse_peer
 
-from .config_edit import Value
 from .invitation import Invitation, InvitedUdp
 
 NEW_CLUSTER = ClusterSection("", "", ())
@@ -66,7 +65,7 @@ def udp_plan(udp: bool, peers: Sequence[str], port: int | None, invitation: Invi
     return UdpPlan(udp, peers, port, (invitation and invitation.udp) or None)
 
 
-def changed_keys(old: ClusterSection, new: ClusterSection) -> dict[str, Value]:
+def changed_keys(old: ClusterSection, new: ClusterSection) -> dict[str, str | int | list[str]]:
     """The keys for UDP that differ, with their new values."""
     changed = {
         key: getattr(new, key) for key in ("transport", "port", "peers") if getattr(new, key) != getattr(old, key)

@@ -38,6 +38,7 @@ OPTIONS_WITHOUT_UNIT = {
     "--if",
     "--use",
     "--drop",
+    "--id",
     "--nodes",
     "--segments",
     "--port",
