@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from contextlib import closing
 from itertools import islice
 from typing import TypeVar
 
@@ -21,7 +22,7 @@ from l2sync.modtree.codec import KIND_AT
 from l2sync.schema.history import Deployment
 from l2sync.schema.wording import date_time
 from l2sync.store import Paused
-from l2sync.store.index.undo_log import LogRow
+from l2sync.store.index.undo_log import UndoLog
 
 from .calls import MAX_PAGE_SIZE, ChunksCall, PastCall, PastPage, TreeCall, VersionsCall, VersionsPage
 from .deployments import deployments
@@ -58,18 +59,32 @@ class LocalHistory:
 
     async def deployments(self, tree: str, top: TreePath, since: float, limit: int) -> list[Deployment]:
         """The last deployments at and below a path, newest first."""
-        rows = _rows(self._driver.tree_executors[tree])
-        return await self._in_thread(lambda: list(islice(deployments(rows, tree, top, since * 1000), limit)))
+        log = await self._log_of(self._driver.tree_executors[tree])
+
+        def read() -> list[Deployment]:
+            with closing(log.rows()) as rows:
+                return list(islice(deployments(rows, tree, top, since * 1000), limit))
+
+        return await self._in_thread(read)
+
+    async def _log_of(self, executor: TreeExecutor) -> UndoLog:
+        try:
+            await executor.worker.run(executor.store.index.undo_log.prepare_reading)
+        except _ERRORS as error:
+            raise CallFailed(reason_of(error)) from None
+        return executor.store.index.undo_log
 
     async def past(self, call: PastCall) -> Past:
         """The whole result of a `PastCall`."""
-        executor = self._executor(call)
+        log = await self._log_of(self._executor(call))
 
         def read() -> Past:
             path = tree_path(call.path)
-            if (at_ms := last_loss(_rows(executor), path) if call.at_ms is None else call.at_ms) is None:
-                raise CallFailed("its history has no earlier state of this path")
-            return past_of(_rows(executor), path, at_ms)
+            with closing(log.rows()) as rows:
+                if (at_ms := last_loss(rows, path) if call.at_ms is None else call.at_ms) is None:
+                    raise CallFailed("its history has no earlier state of this path")
+            with closing(log.rows()) as rows:
+                return past_of(rows, path, at_ms)
 
         return await self._in_thread(read)
 
@@ -124,11 +139,3 @@ class LocalHistory:
 def clamped(mtime_ns: int) -> int:
     """The nearest time that MessagePack can carry."""
     return max(-(1 << 63), min(mtime_ns, 1 << 63))
-
-
-def _rows(executor: TreeExecutor) -> Iterator[LogRow]:
-    """The rows of a tree's undo log, newest first, for a thread of trio. The tree's work goes on between pages."""
-    log, before = executor.store.index.undo_log, None
-    while page := trio.from_thread.run(executor.worker.run, lambda: log.page(before)):  # noqa: B023
-        yield from page
-        before = page[-1].number

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from enum import IntEnum
 from itertools import compress
 from typing import NamedTuple
@@ -21,6 +21,7 @@ from l2sync.modtree.codec import KIND_AT
 from l2sync.modtree.packed_merge import Comparison
 
 from .database import Database
+from .database_format import read_only
 from .outbox import Outbox
 
 MAX_SIZE = 64 << 20
@@ -122,7 +123,7 @@ def _now_ms() -> int:
 
 
 class UndoLog:
-    """The undo log of one index. The thread that uses the index calls all methods. They raise sqlite3.Error.
+    """The undo log of one index. The thread that uses the index calls its methods. They raise sqlite3.Error.
 
     Invariant: it has every change since the time of its first row.
     """
@@ -206,12 +207,16 @@ class UndoLog:
         query = "SELECT coalesce(sum(length(record) + ?), 0) FROM undo_log"
         self._size = self._database.execute(query, (_ROW_SIZE,)).fetchone()[0]
 
-    def page(self, before: int | None) -> list[LogRow]:
-        """Some rows before the one with this number (None: the last ones), newest first."""
+    def prepare_reading(self) -> None:
+        """This precedes `rows`."""
         if not self._is_checked:
             self.mark(RowKind.BOUNDARY)
-        query = "SELECT number, at_ms, kind, record FROM undo_log WHERE number<? ORDER BY number DESC LIMIT ?"
-        return list(map(LogRow._make, self._database.execute(query, (before or 1 << 62, _PAGE // 8))))
+
+    def rows(self) -> Generator[LogRow, None, None]:
+        """The rows, newest first. Any thread: it reads a snapshot by a connection of its own, and holds up no write."""
+        with read_only(self._database.path) as connection:
+            query = "SELECT number, at_ms, kind, record FROM undo_log ORDER BY number DESC"
+            yield from map(LogRow._make, connection.execute(query))
 
     def trim(self, keep_ms: int, max_size: int = MAX_SIZE) -> None:
         """Drop expired rows. If the log is too large, thin out busy paths, and only then drop the oldest rows."""

@@ -26,11 +26,13 @@ from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import PeerCalls
 from l2sync.base.formats import LaterFormat
 from l2sync.frames import KEY_SIZE, LocalError, format_key, load_keys
-from l2sync.modtree import TreePath, to_entry
+from l2sync.modtree import ModTree, TreePath, to_entry
 from l2sync.modtree.patterns import LONGEST_LINE, MOST_BYTES, MOST_LINES, read_patterns
 from l2sync.modtree.rule_set import Rules
 from l2sync.node import api
+from l2sync.node.api import NodeSettings, TreeSetup
 from l2sync.node.tree.conflict_copies import Conflict
+from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.requests import decode_reply
 from l2sync.schema.status import NodeInfo, Status
 from l2sync.store import Paused, TreeStore, is_damage
@@ -94,7 +96,9 @@ class _Answers:
         store.open_files = SimpleNamespace(writers=SimpleNamespace(warning=None))
         store.ignore_rules = SimpleNamespace(approve_deletion=lambda place: None)
         self.cluster = SimpleNamespace(cluster_state=SimpleNamespace(online=list))
-        self.peer_calls, self.trees = PeerCalls(self.ask, lambda make: None, list), dict[str, object]()
+        self.peer_calls = PeerCalls(self.ask, lambda make: None, list)
+        self.trees = {"t": SharedTree(TreeSetup("t", "/srv/t", 1, 0, ModTree()), NodeSettings(), bytes)}
+        self.ctx = SimpleNamespace(name="web0", sharing=lambda shared: (), online=tuple)
         self.tree_executors = {"t": SimpleNamespace(store=store, worker=self, name="t")}
 
     def status(self, now: int) -> Status:

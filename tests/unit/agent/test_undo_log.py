@@ -28,10 +28,8 @@ class History:
         return self.now
 
     def rows(self):
-        before = None
-        while page := self.index.undo_log.page(before):
-            yield from page
-            before = page[-1].number
+        self.index.undo_log.prepare_reading()
+        return list(self.index.undo_log.rows())
 
     def at(self, at_ms, top=b""):
         images = past_of(self.rows(), top, at_ms).images

@@ -29,14 +29,14 @@ def test_versions_of_one_path_or_of_all_are_listed(
     assert status == 0 and header.split() == ["path", "version", "replaced", "size"]
     assert "www:a\\tb" in first and ONE.id in first and first.endswith("5 B")
     assert second.endswith("link")
-    l2sync("versions", "gone")
+    l2sync("versions", "gone", "--local")
     gone = bytes(tmp_path / "gone")
-    assert agent.asked == [VersionsQuery(), VersionsQuery(Named(gone, gone, b"gone"))]
+    assert agent.asked == [VersionsQuery(everywhere=True), VersionsQuery(Named(gone, gone, b"gone"))]
 
 
 def test_that_none_are_kept_is_said(agent: FakeAgent, l2sync: Run) -> None:
     agent.answer = lambda query: success([])
-    assert l2sync("versions")[1] == "no versions are kept (see keep_versions_days in the configuration)\n"
+    assert l2sync("versions")[1].startswith("no versions are kept (to keep them: l2sync config set ")
     assert l2sync("versions", "f")[1] == "no versions of f are kept\n"
 
 
