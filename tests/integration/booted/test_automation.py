@@ -134,6 +134,7 @@ def test_the_role_sets_up_a_cluster_and_then_changes_nothing(controller: Control
     third.until("cat /data/www/index.html", first.name)
     assert "3 of 3 members" in second.do("l2sync quorum status")
     assert '["*.swp"]' in third.do("systemctl is-active l2sync-gate && cat /etc/l2sync/l2sync.toml")
+    assert controller.play("--check") == {"web1": 0, "web2": 0, "web3": 0}
     before = [host.do(STATE) for host in machines]
     assert controller.play() == {"web1": 0, "web2": 0, "web3": 0}
     assert [host.do(STATE) for host in machines] == before
@@ -151,6 +152,7 @@ def test_the_role_sets_up_a_cluster_and_then_changes_nothing(controller: Control
     # It joins again, and all get a further tree
     settings = {"tree.conf.keep_versions_days": 3, "tree.conf.ignore": ["a b"], "cluster.max_rate": "1Gbit"}
     controller.variables |= {"l2sync_trees": {"conf": "/srv/it's conf"}, "l2sync_settings": settings}
+    controller.variables["l2sync_engines"] = ["process"]
     controller.play()
     first.until("cat /srv/www/index.html", first.name)
     first.do("cd /srv/it*conf && echo new >file")

@@ -47,18 +47,6 @@
   vars:
     _l2sync_start: true
 
-- name: Add further trees
-  ansible.builtin.command: >-
-    l2sync tree add --yes
-    {% for key, value in l2sync_settings.items() if key.rpartition('.')[0] == 'tree.' + item %}
-    --set {{ key.rpartition('.')[2] | quote }}={{ (value if value is string else value | to_json) | quote }}
-    {% endfor %}
-    -- {{ item | quote }} {{ l2sync_trees[item] | quote }}
-  loop: "{{ _l2sync_added_trees }}"
-  throttle: 1  # each host asks the others for the tree
-  register: _l2sync_result
-  changed_when: _l2sync_result.stdout is not search(_l2sync_unchanged)
-
 - name: Enable the gate
   ansible.builtin.command: l2sync service enable gate
   when: l2sync_gate | bool

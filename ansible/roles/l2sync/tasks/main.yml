@@ -48,6 +48,15 @@
       ansible.builtin.include_tasks: host.yml
       when: not _l2sync_is_inviter | bool
 
+    # After all have joined, since a new tree waits for hosts that are away. The first host's files win.
+    - name: Add trees on the inviting host
+      ansible.builtin.include_tasks: trees.yml
+      when: _l2sync_added_trees | length > 0 and _l2sync_is_inviter | bool
+
+    - name: Add trees on the other hosts
+      ansible.builtin.include_tasks: trees.yml
+      when: _l2sync_added_trees | length > 0 and not _l2sync_is_inviter | bool
+
     - name: Set up the quorum, after the last batch of hosts
       ansible.builtin.include_tasks: quorum.yml
       when: l2sync_quorum | length > 0 and inventory_hostname == ansible_play_hosts | last
