@@ -125,6 +125,7 @@ class BatchCommits:
             rule, is_current = merge_rule(shared, self.ctx.day(now)), shared.tree.changes == changes
             rule = rule._replace(is_blind=partial(is_blind_replacement, self.ctx, shared))
             plan = make_plan(shared.tree, entries, shared.receives_only, rule, compared if is_current else None)
+            batch.put_off.update(dict.fromkeys(sorted(plan.postponed), CATCHING_UP))  # so that the origin's flush waits
             keep_closed(plan, batch.closed)
             protect_survivors(plan, entries, batch.closed, unconfirmed)
             report_restricted(self.ctx, shared, plan)

@@ -79,6 +79,8 @@ class MergePlan:
     """Packed files in living directories, and packed deletions. They depend on no target, and are not ``targets``."""
     expected: Sequence[bytes | None] = ()
     """The packed entry that the tree has at the path of each of the ``files``, if any."""
+    postponed: set[TreePath] = field(default_factory=set)
+    """Entries that are left out because the directory that they replace still has content."""
 
     _standing: dict[TreePath, Entry | None] = field(default_factory=dict)
     _deleted: set[TreePath] = field(default_factory=set)
@@ -215,6 +217,7 @@ class MergePlan:
         before = self.standing(path)
         if before is not None and before.kind is Kind.DIR and not self.rule.is_blind(entry):
             del self.targets[path]
+            self.postponed.add(path)
             self.below[parent(path)].discard(path)
             return
         copy = copy_of(entry)
