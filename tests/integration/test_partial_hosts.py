@@ -86,7 +86,6 @@ def test_a_preview_leaves_out_excluded_paths(cluster: Callable[[int], Cluster]) 
     assert "index" in shown.stdout and "media" not in shown.stdout, shown
 
 
-@pytest.mark.extended
 def test_with_0_2_0_and_after_a_downgrade(cluster: Callable[[int], Cluster], tmp_path: Path) -> None:
     made = cluster(3)
     whole, part, old = made.agents

@@ -62,6 +62,14 @@ class PartialWorld(World):
             for below in filter(_excluded_on(host), list(self.record.disks[host.number].view)):
                 if path in ancestors(below):
                     act_at_once(host, Operation("remove", path=below))
+        elif reason.endswith("set owner and mode by hand"):
+            own, states = (
+                self.record.disks[host.number].view.get(path),
+                (one.view.get(path) for one in self.record.disks),
+            )
+            if wanted := next((one for one in states if one and one.kind == "dir" and one != own), None):
+                act_at_once(host, Operation("chown", path=path, n=wanted.uid))
+                act_at_once(host, Operation("chmod", path=path, n=wanted.mode))
 
 
 class _NoProgress(judges.Progress):

@@ -204,7 +204,7 @@ async def _attend(world: World, host: Host) -> Status | None:
             for failure in tree.failing:
                 if isinstance(world, PartialWorld):
                     world.attend(host, failure.path, failure.reason)
-                if failure.reason.endswith(_BY_HAND):
+                elif failure.reason.endswith(_BY_HAND):
                     _set_by_hand(host, failure.path)
             asks = host.in_doubt and any(problem.code == "held" for problem in status.problems)
             if asks or any(held.by == host.name for held in tree.held):
