@@ -55,3 +55,15 @@ class TreeOptions:
     def patterns(self) -> tuple[str, ...]:
         """All patterns that no file of the tree can cancel."""
         return self.ignore + tuple(map(os.fsdecode, exact_patterns(self.withheld)))
+
+
+@dataclass(frozen=True, slots=True)
+class AgentTreeOptions(TreeOptions):
+    """Adds the options that are not part of the exported class."""
+
+    exclude: tuple[str, ...] = ()
+
+
+def exclude_of(options: TreeOptions) -> tuple[str, ...]:
+    """Patterns of the paths that this host does without. They are neither scanned nor in the index."""
+    return options.exclude if isinstance(options, AgentTreeOptions) else ()

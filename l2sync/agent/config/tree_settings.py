@@ -11,6 +11,7 @@ from l2sync.frames import TreeOption
 from l2sync.modtree import TreePath
 from l2sync.node.safety.kept_deletions import KEPT_S
 from l2sync.store import TreeOptions, matcher
+from l2sync.store.options import AgentTreeOptions
 
 from .file import TreeSection
 
@@ -44,7 +45,7 @@ def shared_options(tree: TreeSection) -> TreeOption:
 
 def tree_options(tree: TreeSection) -> TreeOptions:
     """The settings for the store."""
-    return TreeOptions(
+    return AgentTreeOptions(
         ignore=tuple(tree.ignore),
         exclude=tuple(tree.exclude),
         ignore_file=tree.ignore_file,

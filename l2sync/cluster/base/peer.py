@@ -102,8 +102,7 @@ class Peer:
     told: int = 0
     """The next sequence number of its broadcast stream, as its acks state it."""
     mtu: int = 0
-    excludes: dict[int, bytes] = field(default_factory=dict)
-    """By tag: the patterns of the trees of which it has only a part. They don't change within a session."""
+    _excludes: dict[int, bytes] = field(default_factory=dict, init=False)
     trees: tuple[TreeState, ...] = ()
     keys: tuple[KnownKey, ...] = ()
     """The keys that it knows. It encrypts with the first one."""
@@ -170,3 +169,8 @@ class Peer:
     def unfinished(self) -> int:
         """Bytes buffered here for its incomplete messages."""
         return sum(stream.held for stream in self.streams)
+
+
+def excludes_of(peer: Peer) -> dict[int, bytes]:
+    """By tag: the patterns of the trees of which a peer has only a part. They don't change within a session."""
+    return peer._excludes  # noqa: SLF001 - a public field would be an exported name

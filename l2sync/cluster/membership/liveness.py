@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from l2sync.base.deadlines import earliest
 from l2sync.cluster.base.events import PeerOffline, PeerOnline, PeerPinged
-from l2sync.cluster.base.peer import Peer, PeerState
+from l2sync.cluster.base.peer import Peer, PeerState, excludes_of
 from l2sync.cluster.base.state import ClusterState
 from l2sync.cluster.base.streams import InStream
 from l2sync.cluster.delivery.messenger import Messenger
@@ -111,7 +111,9 @@ class Liveness:
         self.cluster_state.hear_time(peer, message.lamport, now)
         peer.keys, peer.version = message.keys[:_MOST_KEYS], message.version[:_MOST_VERSION]
         peer.trees, excludes = split_patterns(message.trees)
-        peer.pinged, peer.excludes, peer.mtu = True, peer.excludes or excludes, message.mtu
+        peer.pinged, peer.mtu = True, message.mtu
+        if excludes and not excludes_of(peer):
+            excludes_of(peer).update(excludes)
         if peer.broadcast_in is not None and message.stream > peer.broadcast_in.expected:
             self.messenger.reporter.add(peer, unicast=False)
         self.cluster_state.report(PeerPinged(peer.id))

@@ -10,6 +10,7 @@ from random import Random
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Cluster, LockEntry, Peer, PeerState, SelfState
+from l2sync.cluster.base.peer import excludes_of
 from l2sync.cluster.lock.lock_table import is_stand_in
 from l2sync.frames import (
     ALL_FEATURES,
@@ -181,7 +182,7 @@ class Context:
         """The online peers that have this tree, each with the state that it last announced. See `exclusion`."""
         tag, online, is_partial = shared.tag, PeerState.ONLINE, bool(shared.setup.exclude.text)
         for peer in self.cluster.peers.values():
-            if peer.state is online and (not (is_partial or peer.excludes) or can_compare_parts(peer, shared)):
+            if peer.state is online and (not (is_partial or excludes_of(peer)) or can_compare_parts(peer, shared)):
                 for state in peer.trees:
                     if state.tree == tag and (not readiness(state) or exclusion(peer, shared) is None):
                         yield peer, state

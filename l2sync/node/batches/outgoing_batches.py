@@ -63,8 +63,6 @@ class OutgoingBatches(Component):
         self.pacing = BatchPacing(context, self.batches)
         self.sent = Counter[str]()
         """By tree: bytes of content that were sent since the start."""
-        self.told = Counter[str]()
-        """By tree: bytes of all files in the batches since the start. Receivers have some of them already."""
         self.released_at: dict[str, int] = {}
         """By tree: when its receivers were last told to commit (ns)."""
         self.last_number = 0
@@ -156,7 +154,6 @@ class OutgoingBatches(Component):
             batch.serve_near_first()
         batch.tiny = new.fresh and size <= self.ctx.settings.small_bytes
         self.batches[number] = batch
-        self.told[shared.name] += size
         for first, last, run in told:
             body = pack_updtree(shared.tag, number, Entries(last, first, run))
             # A small batch's data is read while the index is written. It follows in the same burst (decision 30).

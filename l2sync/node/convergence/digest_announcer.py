@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from l2sync.base.wakeups import Wake
 from l2sync.cluster import Event, Joined, PeerOffline, PeerOnline, PeerPinged
+from l2sync.cluster.base.peer import excludes_of
 from l2sync.frames import NO_NOTE, TreeNote, TreeState, features_state, note_state
 from l2sync.frames.partial_trees import pattern_states
 from l2sync.frames.ping_extensions import PARTIAL, epoch_state, joining_state
@@ -47,7 +48,7 @@ class DigestAnnouncer(Component):
         elif isinstance(event, PeerOffline) and event.session in self._partial:
             self.changed()
         elif isinstance(event, PeerPinged) and (peer := self.ctx.cluster.peers.get(event.id)) is not None:
-            self._changed |= bool(peer.excludes) and peer.session not in self._partial
+            self._changed |= bool(excludes_of(peer)) and peer.session not in self._partial
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """Each event of a disk may change its tree."""
@@ -88,7 +89,7 @@ class DigestAnnouncer(Component):
             TreeState(shared.tag, shared.digest, shared.tree.alive, _readiness(shared), shared.replica)
             for shared in self.ctx.trees.values()
         ]
-        partial = [peer for peer in self.ctx.online() if peer.excludes]
+        partial = [peer for peer in self.ctx.online() if excludes_of(peer)]
         self._partial = {peer.session for peer in partial}
         for at, shared in enumerate(self.ctx.trees.values()):
             states += _extensions(shared)

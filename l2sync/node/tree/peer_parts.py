@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from l2sync.cluster import Peer
+from l2sync.cluster.base.peer import excludes_of
 from l2sync.frames import TreeState
 from l2sync.frames.partial_trees import projection_tag
 from l2sync.modtree import ModTree, TreePath
@@ -48,7 +49,7 @@ class PeerParts:
 
     def is_partial(self, peer: Peer) -> bool:
         """Whether a peer has only a part of the tree."""
-        return self._tag in peer.excludes
+        return self._tag in excludes_of(peer)
 
     def is_alike(self, peer: Peer) -> bool:
         """Whether a peer has the same part as this node, or both have the whole tree."""
@@ -108,7 +109,7 @@ class PeerParts:
                 yield TreeState(projection_tag(self._tag, text), view.root_digest[:_DIGEST], view.alive, 0)
 
     def _text(self, peer: Peer) -> bytes:
-        return peer.excludes.get(self._tag, b"")
+        return excludes_of(peer).get(self._tag, b"")
 
     def _projection_of(self, peer: Peer) -> TreeState | None:
         tag = projection_tag(self._tag, self._own.text)
