@@ -15,11 +15,17 @@ ADOPTED_KEYS = (
     "tombstone_days",
     "keep_versions_days",
     "ignore",
-    "ignore_file",
-    "brake_ignore",
 )
 """The settings that a further host takes from the cluster."""
-GUARD_KEYS = ("allow_identity", "privileged", "devices", "cross_mounts", "max_delete_percent")
+GUARD_KEYS = (
+    "allow_identity",
+    "privileged",
+    "devices",
+    "cross_mounts",
+    "max_delete_percent",
+    "brake_ignore",
+    "ignore_file",
+)
 """Settings that a further host may need too, but that give rights or lower a guard. Its administrator decides."""
 
 

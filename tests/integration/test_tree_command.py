@@ -80,6 +80,37 @@ def test_a_further_host_takes_settings_and_owner_and_defers_to_the_cluster(clust
     assert (second.status() or {})["other_trees"] == []
 
 
+@pytest.mark.extended
+def test_a_member_lowers_no_guard_of_a_further_host(cluster: Make) -> None:
+    first, second = started(made := cluster(2))
+    live, own = first.place / "docs", fill(second.place / "docs", secret="1", page="1")
+    (own / ".l2syncignore").write_text("secret\n")
+    os.chown(own, USER, USER)
+    l2sync(first, "tree", "add", "docs", live, "--set", "ignore_file=none", "--set", "brake_ignore=*")
+    assert "--set ignore_file=root" in l2sync(second, "tree", "add", "docs", own, "--yes", code=64)
+    shown = l2sync(second, "tree", "add", "docs", own, "--yes", "--set", "ignore_file=root")
+    assert "config set tree.docs.brake_ignore" in shown and "brake_ignore" not in second.config.read_text()
+    assert "--set privileged=false" in shown
+    made.flush()
+    assert files(live).keys() == {"page", ".l2syncignore"}
+
+
+@pytest.mark.extended
+def test_a_user_cannot_have_roots_directory_given_away(cluster: Make) -> None:
+    first, second = started(cluster(2))
+    for directory in (live := first.place / "docs", home := second.place / "home"):
+        os.chown(fill(directory), USER, USER)
+    l2sync(first, "tree", "add", "docs", live)
+    fill(home / "backups", dump="secret").chmod(0o700)
+    own, before = (home / "backups").rename(home / "docs"), second.config.read_bytes()  # as the owner of home can
+    assert "chown -h 33:33" in l2sync(second, "tree", "add", "docs", own, "--yes", code=1)
+    assert own.stat().st_uid == 0 and second.config.read_bytes() == before
+    os.chown(own, USER, USER)
+    l2sync(second, "tree", "add", "docs", own, "--yes")
+    assert own.stat().st_mode == live.stat().st_mode
+
+
+@pytest.mark.extended
 def test_a_tree_waits_for_the_host_that_is_away(cluster: Make) -> None:
     first, second, _ = started(made := cluster(3))
     l2sync(first, "tree", "add", "docs", live := fill(first.place / "docs", index="live"))
@@ -142,6 +173,7 @@ def test_a_refused_reload_puts_the_file_back(cluster: Make) -> None:
     assert "reload" not in [problem["code"] for problem in (agent.status() or {})["problems"]]
 
 
+@pytest.mark.extended
 def test_one_line_admits_roots_ignore_file_and_one_confirms_its_deletion(cluster: Make) -> None:
     for agent in (made := cluster(2)).agents:
         os.chown(agent.tree, USER, USER)

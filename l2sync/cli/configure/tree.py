@@ -72,9 +72,10 @@ def add(
     `l2sync approve NAME`.
     \f
     A new tree gets the values that `l2sync init` writes. A further host takes `owners`, `conflicts`, `max_conflicts`,
-    `tombstone_days`, `keep_versions_days` (unless it is 0), `ignore`, `ignore_file` and `brake_ignore`; from an agent
-    of 0.2.0 only the first two. Settings that give rights, such as `privileged`, are named, but not taken. The preview
-    needs a host with the tree on this Ethernet segment, or UDP.
+    `tombstone_days`, `keep_versions_days` (unless it is 0) and `ignore`; from an agent of 0.2.0 only the first two.
+    Settings that give rights or lower a guard, such as `privileged` and `brake_ignore`, are named, but not taken. If
+    the cluster's `ignore_file` is not the default, choose one with --set. The preview needs a host with the tree on
+    this Ethernet segment, or UDP. PATH must not lead through a symbolic link that other users can change.
 
     After `l2sync harden`, and for a tree in `/usr`, `/boot` or `/efi`, the command writes that drop-in, and restarts
     the agent. Otherwise the agent begins a new session. Both end the locks that this host holds.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import stat
 import tempfile
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -16,6 +17,7 @@ from l2sync.agent.config.file import Config, TreeSection, parse_config
 from l2sync.agent.config.root_attributes import root_attributes
 from l2sync.agent.config.template import tree_table
 from l2sync.agent.config.toml_text import parse_toml
+from l2sync.agent.config.writers import who_writes
 from l2sync.agent.host.join_marks import mark_invited, unmark_invited
 from l2sync.agent.preview import CannotPreview, Preview, preview
 from l2sync.agent.tree_state import reset_state
@@ -24,7 +26,7 @@ from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say
 from l2sync.cli.setup.config_edit import assignment, literal, with_tree, with_value
 from l2sync.cli.setup.join import preview_data, preview_lines
-from l2sync.cli.setup.tree_roots import has_files, owner_ids, prepare_root, versions_limit
+from l2sync.cli.setup.tree_roots import has_files, owner_ids, prepare_root, require_trusted_links, versions_limit
 from l2sync.schema.status import Status
 from l2sync.schema.trees import RootAttributes
 from l2sync.schema.wording import some_names
@@ -60,7 +62,9 @@ def add_tree(change: Transaction, request: AddRequest) -> dict[str, object]:
     config = change.check(text, missing_root=None if os.path.lexists(request.path) else request.path)
     tree, settings = config.trees[-1], parse_toml(text, change.file)["tree"][-1]
     require_separate(config, tree)
+    require_trusted_links(tree.path)
     _require_agreement(tree, cluster)
+    _require_ignore_file(tree, cluster, request)
     say(_plan_lines(tree, settings, cluster))
     found, root = _show_merge(config, tree, cluster, request)
     if request.dry_run:
@@ -137,6 +141,17 @@ def _require_agreement(tree: TreeSection, cluster: ClusterTree) -> None:
             raise Failure(f'{source.node} has {key} = "{theirs}", and all hosts must agree: leave it out', Code.USAGE)
 
 
+def _require_ignore_file(tree: TreeSection, cluster: ClusterTree, request: AddRequest) -> None:
+    """Have the user choose: the cluster's value and the default can each void rules that keep secrets here."""
+    theirs = cluster.withheld(tree).get("ignore_file")
+    if theirs in ("any", "none") and "ignore_file" not in request.settings:
+        raise Failure(
+            f'the cluster has ignore_file = "{theirs}", which decides whose .l2syncignore files count; repeat this '
+            f"with --set ignore_file={theirs}, or for the default with --set ignore_file={tree.ignore_file}",
+            Code.USAGE,
+        )
+
+
 def _plan_lines(tree: TreeSection, settings: Mapping[str, Any], cluster: ClusterTree) -> Iterator[str]:
     source = cluster.source
     if source is not None:
@@ -177,7 +192,14 @@ def _show_merge(
         owner_ids(root)
         if (is_merge or request.dry_run) and root != root_attributes(tree):
             say(f"{tree.path} will get the owner {root.user}:{root.group} and the mode {root.mode:04o}.")
+            if is_merge and _becomes_privileged(tree, root):
+                say("Then other hosts may put set-id programs there. To refuse them: --set privileged=false")
     return found, root
+
+
+def _becomes_privileged(tree: TreeSection, root: RootAttributes) -> bool:
+    is_closed = owner_ids(root)[0] == 0 and not root.mode & (stat.S_IWGRP | stat.S_IWOTH)
+    return tree.privileged is None and is_closed and who_writes(os.stat(tree.path)) is not None
 
 
 def _preview(config: Config, tree: TreeSection) -> Preview | None:
@@ -204,6 +226,7 @@ def _prepare(change: Transaction, config: Config, cluster: ClusterTree, root: Ro
     tree = config.trees[-1]
     # A refusal comes before any change. And the agent closes a tree of this name that was removed with an editor.
     change.agent.reload()
+    require_trusted_links(tree.path)  # again, since the question may have been open for long
     prepare_root(tree, root, joining=cluster.may_exist, with_files=True)
     reset_state(config, tree)
     if cluster.may_exist:

@@ -8,12 +8,13 @@ import os
 import pwd
 import stat
 from pathlib import Path
+from shlex import quote
 
 from l2sync.agent.config.file import TreeSection
-from l2sync.agent.config.writers import who_changes
+from l2sync.agent.config.writers import path_components, who_changes, who_writes
 from l2sync.base.values import parse_size
 from l2sync.cli.base.changes import say_changed
-from l2sync.cli.base.exit_codes import Failure
+from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.schema.trees import RootAttributes
 
 MODE = 0o755
@@ -50,6 +51,15 @@ def make_directories(path: Path) -> None:
         os.umask(umask)
 
 
+def require_trusted_links(path: str) -> None:
+    """Refuse a path with a symbolic link by which a user chooses what root syncs. Raises Failure, OSError."""
+    for link in filter(os.path.islink, path_components(path)):
+        above = who_changes(os.path.dirname(link))
+        if who := above[0] if above else who_writes(os.lstat(link)):
+            remedy = f"if you mean to sync {os.path.realpath(path)}, give that path"
+            raise Failure(f"{link} is a symbolic link that {who} can change; {remedy}", Code.CONFIG)
+
+
 def prepare_root(tree: TreeSection, attributes: RootAttributes | None, joining: bool, with_files: bool = False) -> None:
     """Create a tree's root if it is missing, and give an empty one the cluster's ``attributes``. Raises Failure.
 
@@ -68,7 +78,7 @@ def prepare_root(tree: TreeSection, attributes: RootAttributes | None, joining: 
             genuine = os.readlink(f"/proc/self/fd/{root}") == tree.path or who_changes(tree.path) is None
             is_empty = set(os.listdir(root)) <= {_FSCK}
             if genuine and attributes is not None and (is_empty or with_files):
-                _adopt(root, tree.path, attributes)
+                _adopt(root, tree.path, attributes, is_empty)
             if genuine and is_empty:
                 # If the cluster's root is empty too, the newer one wins, with all its attributes (decision 72).
                 os.utime(root, (0, 0))
@@ -78,9 +88,16 @@ def prepare_root(tree: TreeSection, attributes: RootAttributes | None, joining: 
         raise Failure(f"{tree.path}: {error.strerror}") from None
 
 
-def _adopt(root: int, path: str, attributes: RootAttributes) -> None:
+def _adopt(root: int, path: str, attributes: RootAttributes, is_empty: bool) -> None:
     owner, before = owner_ids(attributes), os.fstat(root)
     if (before.st_uid, before.st_gid, stat.S_IMODE(before.st_mode)) != (*owner, attributes.mode):
+        # A user may have renamed somebody else's private directory to this path.
+        if not is_empty and (found := who_changes(os.path.dirname(path), before.st_uid)):
+            commands = f"chown -h {owner[0]}:{owner[1]} {quote(path)} && chmod {attributes.mode:05o} {quote(path)}"
+            raise Failure(
+                f"{path} has files, and keeps its owner and mode, since {found[0]} can have put it there; "
+                f"if it is the right directory, run {commands}, and repeat this command"
+            )
         os.fchmod(root, before.st_mode & attributes.mode)  # the new group must not get the old one's rights meanwhile
         os.fchown(root, *owner)
         os.fchmod(root, attributes.mode)
