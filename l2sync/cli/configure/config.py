@@ -21,7 +21,7 @@ from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say, say_json
 from l2sync.cli.setup.config_edit import Value, assignment, literal, read_editable, value_in, with_value
 
-from .keys import all_fields, find_field, parse_value
+from .keys import all_fields, converted, find_field, parse_value
 from .local_agent import LocalAgent
 from .options import dry_run_option, json_option, pass_agent, reporting
 from .transaction import Transaction, transaction
@@ -70,13 +70,14 @@ def get(agent: LocalAgent, key: str, as_json: bool) -> None:
 @config.command("set")
 @click.argument("key")
 @click.argument("words", metavar="VALUE...", nargs=-1, required=True)
+@click.option("--add", is_flag=True, help="Append to a list the items that it lacks.")
 @dry_run_option
 @json_option
 @pass_agent
-def set_(agent: LocalAgent, key: str, words: tuple[str, ...], dry_run: bool, as_json: bool) -> None:
+def set_(agent: LocalAgent, key: str, words: tuple[str, ...], add: bool, dry_run: bool, as_json: bool) -> None:
     """Set KEY: check the value, write the file, and have the agent apply it.
 
-    VALUE is plain text, or TOML. A list is replaced as a whole: give each item as an argument, or [] for none.
+    VALUE is plain text, or TOML. Without --add, a list is replaced: give each item as an argument, or [] for none.
 
     \b
         l2sync config set cluster.max_rate 200Mbit
@@ -90,7 +91,11 @@ def set_(agent: LocalAgent, key: str, words: tuple[str, ...], dry_run: bool, as_
     Exit status 64: there is no such key; 78: the value is wrong, or does not fit this host; 1: the agent refuses it.
     """
     with reporting(as_json, dry_run) as report, transaction(agent, dry_run) as change:
-        report |= _change(change, key, parse_value(find_field(all_fields(change.document), key), words), dry_run)
+        field = find_field(all_fields(change.document), key)
+        if len(words) > 1 and words[0] == "=":  # as in the file, and as `get` prints it
+            words = words[1:]
+        value = parse_value(field, words)
+        report |= _change(change, key, _extended(change, key, field, value) if add else value, dry_run)
 
 
 @config.command()
@@ -101,8 +106,10 @@ def set_(agent: LocalAgent, key: str, words: tuple[str, ...], dry_run: bool, as_
 def unset(agent: LocalAgent, key: str, dry_run: bool, as_json: bool) -> None:
     """Remove KEY from the file, so that its default applies. All else is as for `set`."""
     with reporting(as_json, dry_run) as report, transaction(agent, dry_run) as change:
-        if "." not in key or value_in(change.document, key) is None:  # a misspelt key in the file may be removed
-            find_field(all_fields(change.document), key)
+        fields, table = all_fields(change.document), key.rpartition(".")[0]
+        # A misspelt key in the file may be removed.
+        if value_in(change.document, key) is None or all(name.rpartition(".")[0] != table for name in fields):
+            find_field(fields, key)
         report |= _change(change, key, None, dry_run)
 
 
@@ -112,6 +119,17 @@ def _effective(document: Mapping[str, Any], key: str, field: FieldInfo) -> Any:
     if key == "node.name":
         return socket.gethostname()
     return field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
+
+
+def _extended(change: Transaction, key: str, field: FieldInfo, value: object) -> list[Any]:
+    """The list that is in force for a key, and the items of ``value`` that it lacks. Raises Failure."""
+    try:
+        converted(field, [])
+    except (ValueError, msgspec.ValidationError):
+        raise Failure(f"{key} is not a list; leave out --add", Code.USAGE) from None
+    old = _effective(change.document, key, field) or []
+    items = list(old) if isinstance(old, list | tuple) else [old]
+    return items + [item for item in (value if isinstance(value, list) else [value]) if item not in items]
 
 
 def _change(change: Transaction, key: str, value: Value | None, dry_run: bool) -> dict[str, object]:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 
@@ -24,6 +23,7 @@ from l2sync.cli.setup.host_checks import host_faults
 from l2sync.cli.setup.socket_unit import apply_socket, is_for_service, wanted_port
 from l2sync.hooks.settings import hook_faults
 
+from .edit_lock import edit_lock
 from .local_agent import LocalAgent
 
 _AGENT, _GATE = "l2sync.service", "l2sync-gate.service"
@@ -35,20 +35,12 @@ REJOIN_S = 10.0
 def transaction(agent: LocalAgent, dry_run: bool) -> Iterator[Transaction]:
     """Begin a change. Other commands that change this file wait until its end. Raises Failure, ConfigError, OSError."""
     read_editable(agent.file)  # for its clear errors
-    directory = os.path.dirname(os.path.realpath(agent.file))
-    if not dry_run and not os.access(directory, os.W_OK):
+    target = agent.file.resolve()
+    if not dry_run and not os.access(target.parent, os.W_OK):
         remedy = "run this as root, or with sudo" if os.geteuid() else "its file system is read-only"
         raise Failure(f"{agent.file} can't be changed: {remedy}")
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)  # the file itself is replaced
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            say(f"l2sync: waiting for another command that has locked {directory}", err=True)
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
+    with nullcontext() if dry_run else edit_lock(target):
         yield Transaction(agent)
-    finally:
-        os.close(descriptor)
 
 
 class Transaction:

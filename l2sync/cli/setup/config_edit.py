@@ -193,11 +193,34 @@ def _assigned(section: str, table: str, key: str, value: Value | None) -> str:
     document: Any = tomlkit.parse(section)
     values = _table_in(document, table)
     assert values is not None
+    old = values.get(key)
     if value is None:
         values.pop(key, None)
+    elif isinstance(value, list) and isinstance(old, list) and value[: len(old)] == old:
+        for item in value[len(old) :]:  # the others keep their lines and comments
+            old.append(item)
     else:
         values[key] = tomlkit.value(literal(value))
-    return tomlkit.dumps(document)
+    return _keeping_comments(section, tomlkit.dumps(document))
+
+
+def _keeping_comments(old: str, new: str) -> str:
+    """The new text. If the edit has removed a comment, the former lines stay above the new ones, as comments."""
+    if _comment_count(new) >= _comment_count(old):
+        return new
+    before, after = _LINE.findall(old), _LINE.findall(new)
+    start = _common_prefix_length(before, after)
+    end = len(before) - _common_prefix_length(before[start:][::-1], after[start:][::-1])
+    return "".join([*after[:start], *(f"# was: {line}" for line in before[start:end]), *after[start:]])
+
+
+def _common_prefix_length(one: list[str], other: list[str]) -> int:
+    shorter = min(len(one), len(other))
+    return next((number for number in range(shorter) if one[number] != other[number]), shorter)
+
+
+def _comment_count(text: str) -> int:
+    return sum(part.startswith("#") for part in split_toml(text)[1::2])
 
 
 def _inserted(section: str, key: str, value: Value) -> str:

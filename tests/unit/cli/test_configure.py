@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
+import os
+import subprocess
+import sys
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -129,6 +134,8 @@ def test_a_fault_in_the_file_can_be_repaired(host: Host) -> None:
         ("config set gate.listen nowhere:x", 78, "gate.listen"),
         ("config set tree.www.name w", 64, "l2sync tree add"),
         ("config unset cluster.name", 78, "it is missing"),
+        ("config unset queue.feed", 64, "edited in the file"),
+        ("config set --add cluster.min_nodes 2", 64, "not a list"),
         ("tree add a/b @/new", 78, "not a valid tree name"),
         ("tree add new @/www/new", 78, "overlaps"),
         ("tree add new @/link/new", 78, "overlaps"),
@@ -176,3 +183,47 @@ def test_a_tree_goes_with_its_hooks_feeds_and_index_but_the_last_one_stays(host:
     assert [path.name for path in (host.place / "state/trees").glob("*.db")] == ["www.db"]
     assert host("tree", "remove", "a.b").startswith("nothing changed")
     assert "last tree" in host("tree", "remove", "www", "--force", code=1)
+
+
+@pytest.mark.parametrize(
+    ("line", "patterns"),
+    [("set KEY c", "c"), ("set KEY = c", "c"), ("unset KEY", ""), ("set --add KEY b c", "abc")],
+)
+def test_the_comments_of_a_changed_list_stay(host: Host, line: str, patterns: str) -> None:
+    commented = b'/www"\r\nignore = [  # one\r\n  "a",  # two\r\n  # three\r\n  "b"  # four\r\n]  # five'
+    host.file.write_bytes(host.original.replace(b'/www"', commented))
+    words = ["config", *line.replace("KEY", "tree.www.ignore").split()]
+    host(*words)
+    assert load_config(host.file).trees[0].ignore == tuple(patterns)
+    assert all(f"# {word}" in host.file.read_text() for word in ("one", "two", "three", "four", "five"))
+    assert host(*words).startswith("nothing changed")
+
+
+def test_an_item_is_added_to_the_default(host: Host) -> None:
+    host("config", "set", "--add", "gate.broker", "127.0.0.1:8081")
+    assert json.loads(host("config", "get", "gate.broker", "--json")) == ["127.0.0.1:8080", "127.0.0.1:8081"]
+
+
+@pytest.mark.parametrize("path", ["@/shared/docs", "@/shared/docs/new"])
+def test_a_link_that_users_control_does_not_choose_the_root(host: Host, path: str) -> None:
+    (private := host.place / "private").mkdir(0o700)
+    (shared := host.place / "shared").mkdir()
+    shared.chmod(0o777)
+    (shared / "docs").symlink_to(private)
+    assert str(private) in host("tree", "add", "docs", path, code=78)
+    assert host.file.read_bytes() == host.original and not list(private.iterdir())
+
+
+def test_concurrent_commands_all_count_and_readers_cannot_block_them(host: Host) -> None:
+    before, keys = set(host.place.iterdir()), ("settle_ms", "rescan_s")
+    command = [sys.executable, "-m", "l2sync.cli", "config", "set", "--config", str(host.file)]
+    with ExitStack() as stack:
+        for readable in (host.place, host.file):
+            stack.callback(os.close, descriptor := os.open(readable, os.O_RDONLY))
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        running = [stack.enter_context(subprocess.Popen([*command, f"tree.www.{key}", "77"])) for key in keys]
+        for process in running:
+            stack.callback(process.kill)
+        assert [process.wait(30) for process in running] == [0, 0]
+    tree = load_config(host.file).trees[0]
+    assert (tree.settle_ms, tree.rescan_s) == (77, 77) and set(host.place.iterdir()) == before
