@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
+from l2sync.agent.config.file import load_config
 from l2sync.schema.requests import ReloadQuery, RescanQuery
 from tests.rig.agents import Agent, Cluster
 
@@ -199,6 +200,23 @@ def test_a_setting_of_the_cluster_is_set_and_unset(cluster: Cluster, tab: Page) 
     settings.get_by_role("button", name="Unset").click()
     tab.get_by_role("dialog").get_by_role("button", name="Unset").click()
     expect(settings).to_contain_text("None is set")
+
+
+@pytest.mark.extended
+def test_a_new_pattern_keeps_the_configured_ones(cluster: Cluster, tab: Page) -> None:
+    first = cluster.agents[0]
+    original = first.config.read_text()
+    first.config.write_text(original.replace("[[tree]]", '[[tree]]\nprivileged = false\nignore = [".env"]'))
+    try:
+        tab.goto(f"{PAGE}#setup")
+        tab.get_by_role("button", name="Reload the configuration").click()
+        expect(region(tab, "Ignore rules")).to_contain_text("on each host")
+        tab.get_by_label("New pattern").fill('"-x" *.log')
+        run_shown(first, region(tab, "Ignore rules"))
+        assert load_config(first.config).trees[0].ignore == (".env", '"-x" *.log')
+    finally:
+        first.config.write_text(original)
+        first.request(ReloadQuery())
 
 
 @pytest.mark.extended

@@ -22,6 +22,7 @@ def restores(agent: ScriptedAgent) -> list[tuple[bytes, float, bool]]:
     return [(one.where.word, one.before, one.dry_run) for one in agent.asked if isinstance(one, RestoreBeforeQuery)]
 
 
+@pytest.mark.extended
 def test_a_long_plan_begins_with_what_is_lost(agent: ScriptedAgent, tab: Page) -> None:
     steps = [RestoreStep(b"site/p%d.php" % number, "replace", "file", 900, "web2") for number in range(10_000)]
     steps += [

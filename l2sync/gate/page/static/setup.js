@@ -67,8 +67,8 @@ function ignoreRules({ node }, lines) {
   // Not >>: whoever can write to the tree's root could have put a symbolic link there. The last line may lack its end.
   const append = `printf '\\n%s\\n' ${quote(typed("pattern"))} | dd of=${quote(file)} oflag=append,nofollow conv=notrunc status=none`;
   const synced = tree.privileged !== false; // only root's ignore file is obeyed, and only such a tree takes root's files
-  const configure = [command(commandLine("config set", `tree.${tree.name}.ignore`, typed("pattern"))), hint("This replaces the patterns in the configuration: append those that are to stay.")];
-  const change = synced ? command(append) : configure;
+  const configure = commandLine("config set --add", `tree.${tree.name}.ignore`, typed("pattern"));
+  const change = command(synced ? append : configure);
   return card(
     "ignore",
     "Ignore rules",
