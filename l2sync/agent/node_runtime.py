@@ -41,6 +41,7 @@ from l2sync.store import (
 from l2sync.store.index.index import was_written_by_earlier_release
 from l2sync.store.index.positions import read_positions
 from l2sync.store.index.suspect_paths import read_suspect_paths
+from l2sync.store.index.undo_log import RowKind
 
 from .config.errors import ConfigError, Fault
 from .config.file import Config, TreeSection
@@ -60,6 +61,7 @@ from .control.reload_state import ReloadState
 from .control.service import ControlService
 from .control.tree_catalog import TreeCatalog
 from .history.local import LocalHistory
+from .history.presence import Presence
 from .host.attendance import Attendance
 from .host.coalesced_timers import CoalescedTimers
 from .host.join_marks import load_join_mark, save_join_mark
@@ -237,28 +239,13 @@ class NodeRuntime:
             self.control_service.status()  # this also records which nodes are online
             if self.control_service.agent_status.attendance.due():
                 await self._remember_who()
-            for name, executor in self.driver.tree_executors.items():
-                if executor.in_use.is_set():
-                    self._note_presence(name)
-
-    def _note_presence(self, tree: str) -> None:
-        """Tell the undo log whether it misses the cluster's changes now. Restores then use another host's."""
-        executor, shared, ctx = self.driver.tree_executors[tree], self.node.trees[tree], self.node.ctx
-        log, is_away = executor.store.index.undo_log, shared.paused is not None or not any(ctx.sharing(shared))
-        is_in_sync = not is_away and ctx.in_step(shared)
-
-        def note() -> None:
-            log.set_away(is_away)
-            if is_in_sync:
-                log.set_filling(False)
-
-        executor.worker.post(note, lambda _: None)  # after an error, it is noted in a minute
 
     async def _write_changes(self) -> None:
         """Write the change log in batches, when the agent is awake for something else."""
-        change_log = self.control_service.change_log
+        change_log, presence = self.control_service.change_log, Presence(self.driver)
         while True:
             await self.driver.coalesced_timers.sleep(CHANGES_S)
+            presence.note()
             if change_log.due:
                 await trio.to_thread.run_sync(change_log.write)
 
@@ -493,7 +480,7 @@ def _watch(tree: TreeSection, store: TreeStore) -> Watcher:
 async def _close(store: TreeStore, worker: Worker) -> None:
     def close() -> None:
         with contextlib.suppress(sqlite3.Error):
-            store.index.undo_log.set_away(True)
+            store.index.undo_log.set_presence(RowKind.STOPPED)
         store.close()
 
     try:

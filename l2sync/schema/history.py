@@ -38,6 +38,8 @@ class Deployment(msgspec.Struct, frozen=True):
     directory: bytes
     counts: dict[str, int]
     paths: tuple[bytes, ...]
+    node: str = ""
+    """This node."""
 
 
 class RestoreBeforeQuery(msgspec.Struct, frozen=True, tag="restore_before", tag_field="request"):
@@ -51,6 +53,8 @@ class RestoreBeforeQuery(msgspec.Struct, frozen=True, tag="restore_before", tag_
     before: Timestamp
     dry_run: bool = False
     plan: str = ""
+    log_of: str = ""
+    """The node whose log has the time. By default it is this one, unless it was away."""
 
 
 class RestoreStep(msgspec.Struct, frozen=True):
@@ -82,6 +86,8 @@ class RestorePlan(msgspec.Struct, frozen=True):
     warnings: tuple[str, ...] = ()
     applied: bool = False
     started: float = 0
+    node: str = ""
+    """This node."""
 
 
 HistoryQuery: TypeAlias = DeploymentsQuery | RestoreBeforeQuery

@@ -13,6 +13,7 @@ from .history.kept import Kept
 from .history.kept_content import WantedChunk
 from .history.resolve_conflict import Resolver, Settled
 from .history.restore import Absent, RestoreResult, restore, restore_missing, wanted
+from .history.unindexed_files import unindexed_file
 from .history.versions import Versions, kept_copies_of, kept_versions
 from .index.index import Index
 from .root.privileges import Privileges
@@ -85,6 +86,11 @@ class TreeHistory:
         with self._access.trusted() as beneath:
             content = self._versions.content(beneath)
             return [content.read(one, search) for one in wanted]
+
+    def unindexed_file(self, directory: TreePath, since_ns: int) -> TreePath | None:
+        """See `unindexed_file`. Raises Paused."""
+        with self._access.trusted() as beneath:
+            return unindexed_file(beneath, self._index, directory, since_ns)
 
     def refused(self, entries: Iterable[Entry]) -> dict[TreePath, str]:
         """The portable entries that a commit would refuse for their owners or rights, with reasons. Raises Paused."""

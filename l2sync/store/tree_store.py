@@ -31,6 +31,7 @@ from .ignore.matcher import IgnoreMatcher
 from .index.index import Index
 from .index.owner_switch import open_index, take_over
 from .index.positions import drop_positions
+from .index.undo_log import RowKind
 from .live_databases import LiveDatabases
 from .options import TreeOptions
 from .root.ballast import SIZE as BALLAST_SIZE
@@ -265,6 +266,7 @@ class TreeStore:
         if until is not None:
             self._batches.spares.clear()
         with self._access.index_errors():
+            self.index.undo_log.set_presence(RowKind.ALONE if until is None else RowKind.STOPPED)
             self.guard.pause(until)
 
     def take_news(self) -> list[str]:

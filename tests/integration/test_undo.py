@@ -113,7 +113,7 @@ def test_a_deployment_is_undone_and_so_is_that(site, host):
     done = site.restore(before, host=host)
     assert site.state() == good and (site.agents[0].tree / "first").read_text() == "outside\n"
     assert "nothing changed" in site.restore(before, host=host).stdout
-    site.restore(shlex.split(done.stdout.partition("to undo this: ")[2])[-1], host=2)
+    site.restore(*shlex.split(done.stdout.partition("to undo this: ")[2])[-3:], "--yes", host=2)
     assert site.state() == bad
     assert json.loads(site.agents[0].ask("conflicts", "--json").stdout) == []
 
@@ -121,15 +121,15 @@ def test_a_deployment_is_undone_and_so_is_that(site, host):
 def test_it_asks_and_does_only_what_it_has_shown(site):
     before, good = site.run("echo $PWD > f"), site.state()
     site.run("echo bad > f")
-    bad, agent = site.state(), site.agents[0]
+    agent = site.agents[0]
     command = agent.command("restore", f"www:{site.name}", "--before", before, "--socket", str(agent.socket))
     unasked = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
     assert unasked.returncode == 1 and "would restore" in unasked.stdout and "--yes" in unasked.stderr
     plan = json.loads(site.restore(before, "--dry-run", "--json").stdout)["id"]
-    site.run("echo upload > new")
+    site.run("echo hotfix > f")
     with pytest.raises(RequestFailed, match="changed since the preview"):
         agent.request(RestoreBeforeQuery(named(f"www:{site.name}"), float(before[1:]), plan=plan))
-    site.run("rm new")
+    bad = site.state()
     for answer, expected in ((b"n\n", bad), (b"y\n", good)):
         master, terminal = pty.openpty()
         os.write(master, answer)
@@ -189,6 +189,56 @@ def test_a_directory_is_not_opened_around_a_file_that_stays(site):
     assert [site.state()[path][2][0] for path in ("d", "e", "e/f")] == ["0o40700", "0o40755", "0o100644"]
 
 
+def test_a_directory_is_not_opened_around_files_that_are_not_synced(site):
+    before, other = site.run("mkdir d"), site.agents[1]
+    site.run("chmod 700 d")
+    with open(other.tree / site.name / "d/dump", "wb", buffering=0) as file:
+        file.write(b"secret")
+        assert "d/dump on web1 is newer, and not synced" in site.restore(before, code=1).stderr
+    other.ask("pause", "www")
+    site.agents[0].ask_until(["paused"], "status")
+    done = site.agents[0].ask("restore", f"www:{site.name}", "--before", before, "--yes")
+    other.ask("resume", "www")
+    site.cluster.settle()
+    assert "web1 is away or paused" in done.stderr and site.state()["d"][2][0] == "0o40700"
+
+
+def test_a_renamed_file_stays_if_its_old_name_cannot_come_back(site):
+    before = site.run("echo $PWD > a")
+    site.run("mv a b")
+    site.run("echo more >> b")
+    site.lose_versions("")
+    assert "may be the new name of" in site.restore(before, code=1).stderr and "b" in site.state()
+
+
+def test_a_host_that_was_paused_deletes_nothing_that_existed(site):
+    site.flush(0)
+    site.agents[2].ask("pause", "www")
+    (site.agents[0].tree / site.name / "upload").write_text("upload")
+    assert wait((site.agents[1].tree / site.name / "upload").exists)
+    before = f"@{time.time() + 0.01:.3f}"
+    site.agents[2].ask("resume", "www")
+    site.cluster.settle()
+    site.run("touch bad")
+    assert "count from when web" in site.restore(before, host=2).stderr
+    assert site.state().keys() == {".", "upload"}
+
+
+@pytest.mark.extended
+def test_a_mass_deletion_that_waits_is_named(place):
+    with Cluster(2, place, more=MORE) as cluster:
+        cluster.start()
+        cluster.settle()
+        site = Site(cluster, "site")
+        before, good = site.run("for n in $(seq 1200); do echo $n > $n; done"), site.state()
+        subprocess.run("rm *; echo bad > new", shell=True, cwd=site.agents[0].tree / "site", check=True)
+        done = site.agents[0].ask("restore", "www:site", "--before", before, "--yes")
+        assert done.returncode == 1 and "`l2sync restore www` restores the files" in done.stderr
+        assert site.agents[0].ask("restore", "www").returncode == 0
+        site.restore(before)
+        assert site.state() == good
+
+
 def test_a_file_that_is_being_written_stays(site):
     before = site.run("echo $PWD f > f; echo $PWD g > g")
     site.run("echo 2 > f; echo 2 > g")
@@ -220,6 +270,10 @@ def test_versions_of_other_hosts_are_listed_and_restored(site):
     assert a.ask("restore", f"www:{site.name}/g").returncode == 0
     site.flush(0)
     assert [site.state()[name][0][-2:] for name in "fg"] == [b"1\n", b"2\n"]
+    site.run("echo $PWD 4 > g")
+    site.run("rm g")
+    assert a.ask("restore", f"www:{site.name}/g").returncode == 0
+    assert (a.tree / site.name / "g").read_text().endswith("4\n"), "not the older one that is kept here"
 
 
 def test_the_log_has_the_line_that_undoes_a_deployment(site):
@@ -230,8 +284,8 @@ def test_the_log_has_the_line_that_undoes_a_deployment(site):
         found = map(json.loads, agent.ask("log", f"www:{site.name}", "-d", "--json").stdout.splitlines())
         assert list(found)[-1]["counts"] == {"added": 1, "changed": 1, "deleted": 1, "moved": 0}
     line = site.agents[1].ask("log", f"www:{site.name}", "-d").stderr.partition("to undo the last: l2sync ")[2]
-    assert site.agents[1].ask(*shlex.split(line), "--yes").returncode == 0
-    site.flush(1)
+    assert site.agents[0].ask(*shlex.split(line), "--yes").returncode == 0, "also where it was logged earlier"
+    site.flush(0)
     assert site.state() == good
 
 

@@ -29,7 +29,7 @@ def pair(tmp_path: Path) -> Iterator[Cluster]:
 
 def listed(agent: Agent, *path: str) -> list[dict[str, object]]:
     """What `versions --json` says."""
-    done = agent.ask("versions", *path, "--json")
+    done = agent.ask("versions", *path, "--local", "--json")
     assert done.returncode == 0, done.stderr
     found: list[dict[str, object]] = json.loads(done.stdout)
     return found
@@ -50,7 +50,7 @@ def test_what_another_node_replaced_or_deleted_comes_back_everywhere(pair: Clust
     a, b = pair.agents
     change(a, "second")
     change(a, "third")
-    assert listed(a, "--local") == [], "one's own changes are one's own"
+    assert listed(a) == [], "one's own changes are one's own"
     first, second = listed(b, "www:d/f")
     assert (first["path"], first["size"], first["kind"]) == ("d/f", 5, "file")
     subprocess.run(["rm", "-r", a.tree / "d"], check=True)

@@ -14,21 +14,23 @@ from pathlib import Path
 
 import outcome
 import trio
+from msgspec.structs import replace
 
 from l2sync.agent.history.cluster import ClusterHistory, merged_versions
 from l2sync.agent.history.local import LocalHistory
 from l2sync.agent.history.past import Past
 from l2sync.agent.history.plan import Phase, Plan
-from l2sync.agent.history.report import plan_id, report, undo_warnings, unkeepable
+from l2sync.agent.history.report import plan_id, report, scope_warnings, undo_warnings, unkeepable
 from l2sync.agent.history.restore import Interrupted, Restore
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.base.display_path import display_path
 from l2sync.base.error_text import reason_of
-from l2sync.modtree import ROOT, Kind, TreePath, directories_above, original_path, parent
+from l2sync.modtree import ROOT, Kind, TreePath, covers, directories_above, original_path, parent
 from l2sync.node.api.requests import IssueRestoreRequest
 from l2sync.node.convergence.restore_commits import obstacle
+from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.history import Deployment, DeploymentsQuery, HistoryQuery, RestoreBeforeQuery, RestorePlan
 from l2sync.schema.requests import KeptVersion, Restored
 from l2sync.schema.status import Status
@@ -42,9 +44,15 @@ from .kept_versions import absent_hosts
 from .path_names import PathNames, Refusal
 
 _POLL_S = 0.02
+_SETTLING_S = 60.0
 _FIRST_BATCH = 1 << 32
 """Above the numbers of all batches that are sent."""
 _PARTIAL = "this host has only a part of the tree (exclude): restore on a host that has all of it"
+
+
+def _is_unsettled(shared: SharedTree) -> bool:
+    """Whether changes have no versions yet, but will get them by themselves."""
+    return bool(shared.found or shared.local_only.known) and obstacle(shared) is None
 
 
 class HistoryRequests:
@@ -102,7 +110,8 @@ class HistoryRequests:
                 raise Refusal("failed", f"{tree}: {error}") from None
         if query.where is not None and not found:
             self._naming.refuse_mistyped_tree(query.where)
-        return sorted(found, key=lambda one: one.first_ms)[-query.limit :]
+        latest = sorted(found, key=lambda one: one.first_ms)[-query.limit :]
+        return [replace(one, node=self._driver.node.ctx.name) for one in latest]
 
     async def versions(self, place: tuple[str, TreePath] | None, since: float) -> tuple[list[KeptVersion], list[str]]:
         """The versions on all hosts, of a path or of all trees, and sentences on the hosts that could not be asked."""
@@ -117,15 +126,18 @@ class HistoryRequests:
         when = date_time(int(query.before * 1e9))
         if query.before > time.time() + 1:
             raise Refusal("failed", f"{when} is in the future: l2sync log --deployments shows the times of changes")
-        cluster = await self._begin(tree)
+        cluster, hosts = await self._begin(tree), [query.log_of] if query.log_of else []
         try:
-            past = await cluster.past(path, math.ceil(round(query.before * 1000, 2)))
+            past = await cluster.past(path, math.ceil(round(query.before * 1000, 2)), hosts)
         except CallFailed as error:
             remedy = "choose a later time, or restore single files: see l2sync versions"
             raise Refusal("failed", f"no host knows what {tree} was at {when} ({error}): {remedy}") from None
         if path not in past.images and path not in self._driver.node.trees[tree].tree:
             raise Refusal("failed", f"{tree} has no synced path {display_path(path)}, and had none at {when}")
-        return await self._restore(tree, path, cluster, past, query.dry_run, query.plan)
+        top = self._driver.node.trees[tree].tree.get(path)
+        done = await self._restore(tree, path, cluster, past, query.dry_run, query.plan)
+        warnings = *done.warnings, *scope_warnings(past, query.log_of or cluster.own_name, top)
+        return replace(done, warnings=warnings, node=cluster.own_name)
 
     async def restore_from_cluster(
         self, tree: str, path: TreePath, version: str | None, here: Sequence[Kept]
@@ -135,6 +147,10 @@ class HistoryRequests:
         Returns hints for the case that those fail, too.
         """
         if any(kept.path == path if version is None else os.fsdecode(kept.id) == version for kept in here):
+            shared = self._driver.node.trees[tree]
+            if version is None and (last := shared.tree.get(path)) and last.host == self._driver.node.ctx.name:
+                with suppress(Refusal):  # only peers keep what this host has replaced
+                    return await self._restore_remote(tree, path, None)
             return []
         if version is None:
             if (restored := await self._restore_deleted(tree, path, only_whole=bool(here))) is not None:
@@ -155,8 +171,9 @@ class HistoryRequests:
         except CallFailed:
             return None
         current = self._driver.node.trees[tree].tree.get
-        for made in [one for one in past.images if entry.lingers and (now := current(one)) and now.kind is Kind.FILE]:
-            del past.images[made]
+        for one in [one for one in past.images if covers(path, one)]:
+            if (now := current(one)) is not None and not (now.deleted or now.lingers):
+                del past.images[one]  # it was made since
         restore = partial(self._restore, tree, path, cluster, past)
         if only_whole and any(step.error for step in (await restore(True)).steps):
             return None
@@ -166,14 +183,14 @@ class HistoryRequests:
         """Restore a version (None: the newest) that only peers keep. Else the sentences on who could not be asked."""
         cluster = self._cluster(tree)
         found = await cluster.versions(self._roots[tree], path, 0)
-        found = [one for one in found if one.path_base64 == path and version in (None, one.id)]
-        if not found or found[0].hosts == (cluster.own_name,):
+        found = merged_versions([one for one in found if one.path_base64 == path and version in (None, one.id)])
+        if not found or cluster.own_name in (kept := found[-1]).hosts:
             return cluster.warnings()
-        kept, cluster = max(found, key=lambda one: one.kept_ns), await self._begin(tree)
+        cluster = await self._begin(tree)
         if (entry := self._driver.node.trees[tree].tree.get(path)) is not None and entry.kind is Kind.DIR:
             raise Refusal("failed", f"{display_path(path)}: there is a directory now: move it away first")
         try:
-            past = await cluster.past(path, kept.kept_ns // 1_000_000, kept.hosts)
+            past = await cluster.past(path, kept.kept_ns // 1_000_000, kept.hosts[:1])
         except CallFailed as error:
             raise Refusal("failed", f"{kept.hosts[0]} keeps this version: restore it there ({error})") from None
         return self._restored(await self._detached(partial(self._restore, tree, path, cluster, past)))
@@ -191,8 +208,11 @@ class HistoryRequests:
                 await self._watches[tree].catch_up()
             except Exception as error:
                 raise Refusal("failed", f"{tree} cannot be scanned: {reason_of(error)}") from error
-            while self._driver.node.trees[tree].found:  # noqa: ASYNC110
-                await trio.sleep(_POLL_S)
+            with trio.move_on_after(_SETTLING_S) as waiting:
+                while _is_unsettled(self._driver.node.trees[tree]):  # noqa: ASYNC110
+                    await trio.sleep(_POLL_S)
+            if waiting.cancelled_caught:
+                raise Refusal("failed", f"{tree} is being changed on this host: try again when that has ended")
             # This makes all versions final, and its answer follows their writes to the index.
             await self._driver.ask(partial(IssueRestoreRequest, tree=tree, writes=()))
         if (reason := obstacle(self._driver.node.trees[tree])) is not None:

@@ -57,3 +57,10 @@ class ChunksCall(TreeCall, frozen=True, tag="chunks"):
     """Whether the versions of other paths are read, too."""
     skip: int = 0
     count: int = MAX_PAGE_SIZE
+
+
+class UnindexedCall(TreeCall, frozen=True, tag="unindexed"):
+    """The reply lists the `unindexed_file` below a directory, if there is one."""
+
+    path: bytes
+    since_ns: int

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import product
@@ -18,9 +19,9 @@ from l2sync.schema.requests import KeptVersion
 from l2sync.store.history.kept_content import WantedChunk
 from l2sync.store.index.undo_log import ABSENT, UNKNOWN
 
-from .calls import MAX_PAGE_SIZE, TIMEOUT_S, ChunksCall, PastCall, PastPage, VersionsCall, VersionsPage
+from .calls import MAX_PAGE_SIZE, TIMEOUT_S, ChunksCall, PastCall, PastPage, UnindexedCall, VersionsCall, VersionsPage
 from .local import LocalHistory
-from .past import Past
+from .past import PRESENT, Past
 
 _MAX_PAGES = 128
 _MIN_WINDOW = 128 << 10
@@ -38,7 +39,7 @@ class ClusterHistory:
         self._calls, self._local = driver.peer_calls, local
         ctx, shared = driver.node.ctx, driver.node.trees[tree]
         self._tree = tree, shared.tag
-        self.own_name = ctx.name
+        self.own_name, self.began_ms = ctx.name, time.time_ns() // 1_000_000 + 1
         peers = sorted((peer for peer, _ in ctx.sharing(shared)), key=lambda peer: (peer.far, peer.name))
         self._hosts = [ctx.name, *(peer.name for peer in peers)]
         self._failures = dict.fromkeys(absent.keys() - self._hosts, "it is away or paused")
@@ -50,19 +51,36 @@ class ClusterHistory:
 
     async def past(self, path: TreePath, at_ms: int | None, hosts: Sequence[str] = ()) -> Past:
         """The history of the first of these hosts (none: all, this one first) that was present. Raises CallFailed."""
-        call, reasons, fallback = PastCall(*self._tree, path, at_ms), list[str](), None
+        call, reasons, found = PastCall(*self._tree, path, at_ms), list[str](), list[Past]()
         for host in hosts or self._hosts:
             try:
                 past = await (self._local.past(call) if host == self.own_name else self._past_on(host, call))
             except CallFailed as error:
                 reasons.append(f"{host}: {error}")
                 continue
-            if not past.was_away:
-                return past
-            fallback = fallback or past
-        if fallback is None:
+            found.append(replace(past, host=host))
+            if past.presence == PRESENT:
+                break
+        if not found:
             raise CallFailed("; ".join(reasons))
-        return fallback
+        best, own = max(found, key=lambda one: one.presence), found[0]
+        if own is not best and own.host == self.own_name:  # the other host learned of these only later
+            best.images = {path: image for path, image in best.images.items() if path not in own.unshared}
+            best.images |= {path: image for path, image in own.images.items() if path in own.unshared}
+        return best
+
+    async def why_closed(self, directory: TreePath, since_ms: int) -> str:
+        """Why a directory must stay closed: a host may have a newer file in it that isn't synced. Empty if none has."""
+        call = UnindexedCall(*self._tree, directory, since_ms * 1_000_000)
+        asked = await self._calls.call_all(call, list[bytes], self._hosts[1:], TIMEOUT_S)
+        try:
+            asked.replies[self.own_name] = await self._local.unindexed(call)
+        except CallFailed as error:
+            asked.failures[self.own_name] = str(error)
+        for host, paths in asked.replies.items():
+            if paths:
+                return f"{display_path(paths[0])} on {host} is newer, and not synced"
+        return next((f"{host} may have newer files in it ({why})" for host, why in asked.failures.items()), "")
 
     async def _past_on(self, host: str, call: PastCall) -> Past:
         whole = None

@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
-from l2sync.modtree import Kind, TreePath, parent
+from l2sync.modtree import Kind, TreePath, original_path, parent
 from l2sync.modtree.codec import KIND_AT
 from l2sync.schema.history import Deployment
 from l2sync.store.index.undo_log import After, LogRow, Record, RowKind, existed
@@ -71,6 +71,8 @@ def _add(groups: dict[str, _Group], record: Record, at_ms: int, top: TreePath, m
     reach_ms = at_ms - min(PAUSE_MS + len(record.paths) + record.size // _BYTES_PER_MS, _MAX_PAUSE_MS)
     for path, image, after, host in zip(record.paths, record.before, record.after, record.hosts, strict=True):
         if after == After.SAME_DIRECTORY or not (path.startswith(prefix) or path == top):
+            continue
+        if original_path(path) != path:  # nobody has deployed a conflict copy
             continue
         if (group := groups.get(host)) is None:
             if not may_begin:

@@ -6,6 +6,7 @@ import os
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
+from functools import partial
 from itertools import islice
 from typing import TypeVar
 
@@ -24,9 +25,9 @@ from l2sync.schema.wording import date_time
 from l2sync.store import Paused
 from l2sync.store.index.undo_log import UndoLog
 
-from .calls import MAX_PAGE_SIZE, ChunksCall, PastCall, PastPage, TreeCall, VersionsCall, VersionsPage
+from .calls import MAX_PAGE_SIZE, ChunksCall, PastCall, PastPage, TreeCall, UnindexedCall, VersionsCall, VersionsPage
 from .deployments import deployments
-from .past import OutOfReach, Past, last_loss, past_of
+from .past import ALONE, OutOfReach, Past, last_loss, past_of
 
 _T = TypeVar("_T")
 _MAX_THREADS = 4
@@ -41,6 +42,7 @@ class LocalHistory:
         self._threads, self._pacing = trio.CapacityLimiter(_MAX_THREADS), trio.Lock()
         driver.peer_calls.serve(PastCall, self._past_page)
         driver.peer_calls.serve(VersionsCall, self.versions)
+        driver.peer_calls.serve(UnindexedCall, self.unindexed)
         driver.peer_calls.serve(ChunksCall, self._paced_chunks)
 
     def _executor(self, call: TreeCall) -> TreeExecutor:
@@ -90,6 +92,9 @@ class LocalHistory:
 
     async def _past_page(self, call: PastCall) -> PastPage:
         past, images, size = await self.past(call), dict[TreePath, bytes](), 0
+        past.unshared = set()
+        if self._driver.node.trees[call.tree].sends_only:  # its log lacks all changes of other hosts
+            past.presence = min(past.presence, ALONE)
         image = past.images.get(TreePath(call.path), b"")
         if self._executor(call).store.ignore_rules.exclude and (len(image) <= KIND_AT or image[KIND_AT] != Kind.FILE):
             raise CallFailed("it has only a part of the tree")
@@ -116,6 +121,15 @@ class LocalHistory:
             return page
 
         return await self._in_thread(read)
+
+    async def unindexed(self, call: UnindexedCall) -> list[bytes]:
+        """The reply to an `UnindexedCall`."""
+        executor = self._executor(call)
+        try:
+            find = partial(executor.store.history.unindexed_file, tree_path(call.path), call.since_ns)
+            return [] if (path := await executor.worker.run(find)) is None else [path]
+        except _ERRORS as error:
+            raise CallFailed(reason_of(error)) from None
 
     async def chunks(self, call: ChunksCall) -> list[bytes | None]:
         """The reply to a `ChunksCall`."""

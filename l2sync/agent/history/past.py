@@ -6,6 +6,7 @@ Rows come newest first. All functions raise ValueError at a damaged one.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import chain
 
 import msgspec
 
@@ -14,21 +15,32 @@ from l2sync.modtree.codec import KIND_AT
 from l2sync.store.history.deletion_run import DeletionRun
 from l2sync.store.index.undo_log import UNKNOWN, After, LogRow, RowKind, existed
 
-_FROM_LOG_MS = 2000
-"""A time so shortly before a change means that change, since `l2sync log` prints whole seconds."""
+STOPPED, ALONE, PRESENT = range(3)
+"""How well a host followed the cluster's changes."""
+_PRESENCE: dict[int, int] = {
+    RowKind.STOPPED: STOPPED,
+    RowKind.STARTED: ALONE,
+    RowKind.ALONE: ALONE,
+    RowKind.PRESENT: PRESENT,
+}
+_CLOSE_MS = 1000
 _GONE = (After.DELETED, After.MOVED_AWAY)
 
 
 class Past(msgspec.Struct):
     """The before-images of the paths that have changed since ``at_ms``: at, below and above one path.
 
-    ``remade``: the directories that were deleted since. ``was_away``: the host didn't follow the cluster then.
+    ``remade``: the directories that were deleted since. ``presence``: that of ``host`` at the time.
+    ``unshared``: the paths that it had changed while it was `ALONE`. ``is_close``: changes came just before the time.
     """
 
     at_ms: int
     images: dict[TreePath, bytes] = {}
     remade: set[TreePath] = set()
-    was_away: bool = False
+    presence: int = PRESENT
+    unshared: set[TreePath] = set()
+    is_close: bool = False
+    host: str = ""
 
 
 class OutOfReach(Exception):
@@ -42,11 +54,12 @@ def past_of(rows: Iterable[LogRow], top: TreePath, at_ms: int) -> Past:
     """The state just before a time. Raises OutOfReach."""
     past, prefix, above = Past(at_ms), top + b"/" if top else b"", {top, *ancestors(top)}
     later: LogRow | None = None
-    for row in rows:
+    for row in (rows := iter(rows)):
         if row.at_ms < at_ms:
-            is_near = later is not None and later.kind == RowKind.CHANGES and later.at_ms - at_ms < _FROM_LOG_MS
-            is_gap = row.kind == RowKind.AWAY or (later is not None and later.kind == RowKind.BACK)
-            past.was_away = is_gap and not is_near
+            if later is not None and later.kind == RowKind.STARTED:
+                past.presence = STOPPED
+            elif later is None or later.at_ms > at_ms:  # else the time is taken from this log
+                _look_back(past, chain([row], rows), top)
             return past
         later, record = row, row.record()
         for path, image, after in zip(record.paths, record.before, record.after, strict=True):
@@ -55,6 +68,23 @@ def past_of(rows: Iterable[LogRow], top: TreePath, at_ms: int) -> Past:
                 if after in _GONE and len(image) > KIND_AT and image[KIND_AT] == Kind.DIR:
                     past.remade.add(path)
     raise OutOfReach(at_ms if later is None else later.at_ms)
+
+
+def _look_back(past: Past, earlier: Iterable[LogRow], top: TreePath) -> None:
+    since = list[LogRow]()
+    for row in earlier:
+        if row.kind in _PRESENCE:
+            past.presence = _PRESENCE[row.kind]
+            break
+        since.append(row)
+    for row in since:
+        if not (is_close := past.at_ms - row.at_ms < _CLOSE_MS) and past.presence != ALONE:
+            break
+        record = row.record()
+        changes = zip(record.paths, record.after, strict=True)
+        paths = [path for path, after in changes if after != After.SAME_DIRECTORY and covers(top, path)]
+        past.is_close |= is_close and bool(paths)
+        past.unshared.update(paths if past.presence == ALONE else ())
 
 
 def last_loss(rows: Iterable[LogRow], path: TreePath) -> int | None:

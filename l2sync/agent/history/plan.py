@@ -13,6 +13,7 @@ from functools import cache
 
 from msgspec.structs import replace
 
+from l2sync.base.display_path import display_path
 from l2sync.modtree import (
     ROOT,
     Entry,
@@ -115,7 +116,7 @@ class Plan:
     """
 
     def __init__(self, top: TreePath, past: Past, rows: Mapping[TreePath, bytes], absent: str | None) -> None:
-        self._past, self._absent = past, absent
+        self.past, self._absent = past, absent
         self._now = {path: entry_of(packed) for path, packed in rows.items()}
         self._then: dict[TreePath, Entry | None] = dict(self._now)
         for path, image in past.images.items():
@@ -129,7 +130,7 @@ class Plan:
 
     def _steps(self, top: TreePath) -> Iterator[Step]:
         is_wanted = (entry := self._then.get(top)) is not None and not entry.deleted
-        for path, image in self._past.images.items():
+        for path, image in self.past.images.items():
             old = self._now.get(path)
             if not covers(top, path) and not (is_wanted and (old is None or old.deleted or old.lingers)):
                 continue
@@ -161,10 +162,14 @@ class Plan:
         unmade = {step.path for step in failed if step.phase is Phase.DIRECTORIES and step.action != "attributes"}
         unmade |= {step.path for step in failed if step.phase is Phase.DIRECTORIES and opens(step.wanted, step.old)}
         in_use = {target for step in failed for target in _targets(step.old)}
+        lost = (step for step in failed if step.old is not None and step.old.moved and step.content is not None)
+        renamed = next((display_path(step.path) for step in lost), None)
         for step in steps:
             wanted = step.wanted
             if step.phase >= Phase.DELETIONS and step.path in around:
                 yield step, "something in it could not be restored"
+            elif wanted is None and renamed is not None:
+                yield step, f"it may be the new name of {renamed}, which could not be restored"
             elif wanted is None and in_use and not in_use.isdisjoint((step.path, *ancestors(step.path))):
                 yield step, "a link that could not be restored leads to it"
             elif wanted is not None and unmade and not unmade.isdisjoint(ancestors(step.path)):
@@ -179,8 +184,21 @@ class Plan:
         entry = step.wanted if step is not None and is_set else self._now.get(path)
         return entry if entry is not None and entry.kind is _DIR else None
 
+    def openings(self) -> list[TreePath]:
+        """The topmost directories that are to be opened."""
+        paths = {step.path for step in self.pending() if step.phase is Phase.OPENINGS}
+        return sorted(path for path in paths if path == ROOT or paths.isdisjoint(ancestors(path)))
+
+    def keep_closed(self, top: TreePath, reason: str) -> None:
+        """Give up the openings at and below a directory."""
+        for step in self.pending():
+            if step.phase is Phase.OPENINGS and covers(top, step.path):
+                step.error = f"it is not opened to more users, since {reason}: check, and chmod or chown it yourself"
+
     def _check_directories(self) -> None:
-        for path in self._past.remade & self.steps.keys():
+        if self._absent is not None:
+            self.keep_closed(ROOT, f"{self._absent} is away or paused, and may have newer files in it")
+        for path in self.past.remade & self.steps.keys():
             step = self.steps[path]
             if step.wanted and step.old and step.old.kind is _DIR and step.old.uid not in (0, step.wanted.uid):
                 levels = map(self._then.get, (path, *ancestors(path)))
@@ -213,7 +231,7 @@ class Plan:
             change = f"{directory_name(levels[level])} was {before[level]} and is {after[level]}"
             return f"more users would get to it than before: {change}; close that directory as it was, and try again"
         # Of two directories that were made concurrently, the other host's may win, and get the file.
-        merged = [OPEN if path in self._past.remade else one for path, one in zip(levels, after, strict=True)]
+        merged = [OPEN if path in self.past.remade else one for path, one in zip(levels, after, strict=True)]
         if self._absent is not None and (level := opened_level(before, merged, file)) is not None:
             doubt = f"{self._absent} is away or paused, and may have made {directory_name(levels[level])} again"
             return f"{doubt}: try again when all hosts are in sync"

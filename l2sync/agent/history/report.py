@@ -6,11 +6,13 @@ from collections.abc import Iterator
 
 from blake3 import blake3
 
+from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, TreePath
 from l2sync.schema.history import RestoreStep
 from l2sync.schema.wording import amount
 from l2sync.store import TreeOptions
 
+from .past import STOPPED, Past
 from .plan import Plan, Step
 
 
@@ -37,11 +39,12 @@ def _differences(old: Entry, new: Entry) -> Iterator[str]:
 
 
 def plan_id(plan: Plan) -> str:
-    """A digest of what a user agrees to: the paths, what they become, and which of them stay."""
+    """A digest of what a user agrees to: the paths, what they are and become, and which of them stay."""
     digest = blake3()
     for path, step in sorted(plan.steps.items()):
         if not step.is_minor:
-            digest.update(repr((path, step.action, step.wanted and step.wanted.dot, bool(step.error))).encode())
+            old = step.old.data if step.old is not None and not step.old.deleted else None
+            digest.update(repr((path, step.action, old, step.wanted and step.wanted.dot, bool(step.error))).encode())
     return digest.hexdigest(8)
 
 
@@ -56,6 +59,16 @@ def unkeepable(plan: Plan, options: TreeOptions) -> dict[TreePath, str]:
     moved = {step.content.chunks for step in plan.pending() if step.content is not None} if large else set()
     reason = "the file there is larger than keep_versions_size: move it away first"
     return {old.path: reason for old in large if old.chunks not in moved}
+
+
+def scope_warnings(past: Past, own_name: str, top: Entry | None) -> Iterator[str]:
+    """Sentences on why the restore may undo other changes than the user means."""
+    if past.host != own_name or past.presence == STOPPED:
+        yield f"changes count from when {past.host} learned of them, also those that were made while a host was away"
+    if past.is_close:
+        yield "changes came less than a second before that time, and stay: see l2sync log --deployments"
+    if top is not None and top.kind is Kind.LINK:
+        yield f"only the link {display_path(top.path)} is restored, not the files in {display_path(top.target)}"
 
 
 def undo_warnings(plan: Plan, options: TreeOptions) -> list[str]:

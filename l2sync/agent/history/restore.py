@@ -11,6 +11,8 @@ from typing import cast
 import trio
 
 from l2sync.agent.runtime.driver import Driver
+from l2sync.agent.runtime.peer_calls import CallFailed
+from l2sync.base.display_path import display_path
 from l2sync.modtree import SHORTEST_CHUNK, Chunk, Entry, Kind, TreePath, directories_above, is_zeros
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.node import api
@@ -69,6 +71,25 @@ class Restore:
             await self._cluster.fetch({at: one for at, (_, one) in enumerate(probes)}, note, probe=True)
             self._note_sources(steps, ((step, hosts.get(at)) for at, (step, _) in enumerate(probes)))
         await trio.to_thread.run_sync(self._plan.fail, {})
+        await self._check_openings()
+
+    async def _check_openings(self) -> None:
+        """Keep the directories closed in which the plan may have missed a file."""
+        for top in self._plan.openings():
+            if reason := await self._cluster.why_closed(top, self._plan.past.at_ms) or await self._arrival_in(top):
+                self._plan.keep_closed(top, reason)
+
+    async def _arrival_in(self, top: TreePath) -> str:
+        try:
+            changed = (await self._cluster.past(top, self._cluster.began_ms, [self._cluster.own_name])).images
+        except CallFailed as error:
+            return str(error)
+        tree, steps = self._driver.node.trees[self._tree].tree, self._plan.steps
+        for entry in filter(None, map(tree.get, changed)):
+            wanted = steps[entry.path].wanted if entry.path in steps else None
+            if entry.kind not in (Kind.DIR, Kind.TOMBSTONE) and not (wanted and wanted.same_content(entry)):
+                return f"{display_path(entry.path)} was written meanwhile"
+        return ""
 
     def _note_sources(self, steps: list[Step], hosts: Iterable[tuple[Step, str | None]]) -> None:
         for step in steps:
@@ -95,6 +116,8 @@ class Restore:
             await trio.to_thread.run_sync(self._plan.fail, {})
             for at, portion in enumerate(portions):
                 later = (step for one in portions[at + 1 :] for step in one.steps)
+                if portion.steps[0].phase is Phase.OPENINGS:
+                    await self._check_openings()
                 if errors := await self._commit(portion):
                     await trio.to_thread.run_sync(self._plan.fail, errors, later)
         finally:

@@ -35,7 +35,7 @@ def list_deployments(query: DeploymentsQuery, last: int | None, as_json: bool, s
             say_json(msgspec.json.encode(shown_deployment(one)))
         else:
             say(_heading(one))
-    if not as_json:
+    if not as_json and last != 0:
         say(f"to undo the last: {_undo(found[-1])}" if found else "no deployments are known", err=True)
 
 
@@ -77,4 +77,4 @@ def _top(one: Deployment) -> bytes:
 
 
 def _undo(one: Deployment) -> str:
-    return restore_command(one.tree, _top(one), one.first_ms / 1000)
+    return restore_command(one.tree, _top(one), one.first_ms / 1000, one.node)

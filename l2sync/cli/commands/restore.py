@@ -21,21 +21,29 @@ from .versions import shown_path
 @click.argument("what", metavar="PATH|TREE", type=click.Path())
 @click.option("--version", metavar="ID", help="The version to restore, from `l2sync versions` (default: the newest).")
 @click.option("--before", type=Since(), metavar="TIME", help="Undo all changes since 03:00, 2026-12-25, or 10m ago.")
+@click.option("--log-of", metavar="NODE", default="", help="With --before: the host whose log shows that time.")
 @click.option("-y", "--yes", is_flag=True, help="With --before: don't ask.")
 @click.option("-n", "--dry-run", is_flag=True, help="With --before: only show what would be done.")
 @click.option("--json", "as_json", is_flag=True, help="With --before: print JSON.")
 @socket_option
 def restore(
-    what: str, version: str | None, before: float | None, yes: bool, dry_run: bool, as_json: bool, socket: Path | None
+    what: str,
+    version: str | None,
+    before: float | None,
+    log_of: str,
+    yes: bool,
+    dry_run: bool,
+    as_json: bool,
+    socket: Path | None,
 ) -> None:
     """Undo a deployment or a deletion, or restore a kept version, on all hosts.
 
     With --before, PATH or TREE becomes what it was at that time: contents, attributes, links, and exactly its names.
     The versions are fetched from the hosts that keep them. The command shows what it would do, asks, and prints the
-    line that undoes it. `l2sync log --deployments` shows the times.
+    line that undoes it. `l2sync log --deployments` shows the times. A change counts from when it was synced.
 
-    PATH is a path in a tree, or TREE:PATH. Without --before, a file gets the newest version that is kept here, or else
-    on another host. A deleted directory comes back with what its deletion took. In any other directory, the deleted
+    PATH is a path in a tree, or TREE:PATH. Without --before, a file gets the newest version that any
+    host keeps. A deleted directory comes back with what its deletion took. In any other directory, the deleted
     files that are kept here come back. What is replaced becomes a kept version. A file is refused if the directories
     above it would now let in more users than they did.
 
@@ -59,10 +67,10 @@ def restore(
     if before is not None and version is not None:
         raise click.UsageError("--before and --version both choose what to restore: give one of them")
     if before is not None:
-        restore_before(what, before, yes, dry_run, as_json, socket)
+        restore_before(what, before, log_of, yes, dry_run, as_json, socket)
         return
-    if dry_run or as_json:
-        raise click.UsageError("--dry-run and --json need --before TIME: l2sync log --deployments shows the times")
+    if dry_run or as_json or log_of:
+        raise click.UsageError("--dry-run, --json and --log-of need --before TIME: see l2sync log --deployments")
     was_directory = os.path.isdir(what)
     with agent(socket) as client:
         reply = client.request(RestoreQuery(named(what), version))

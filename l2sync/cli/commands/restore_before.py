@@ -23,16 +23,19 @@ _MAX_LISTED = 50
 _DONE = {"create": "brought back", "replace": "replaced", "attributes": "with former attributes", "delete": "deleted"}
 
 
-def restore_command(tree: str, path: bytes, before: float) -> str:
-    """The line that restores a path. Its time is exact in any time zone."""
-    return f"l2sync restore {shlex.quote(f'{tree}:{name_of(path)}')} --before @{before:.3f}"
+def restore_command(tree: str, path: bytes, before: float, node: str) -> str:
+    """The line that restores a path. It means the same on any host, and in any time zone."""
+    where = shlex.quote(f"{tree}:{name_of(path)}")
+    return f"l2sync restore {where} --before @{before:.3f} --log-of {shlex.quote(node)}"
 
 
-def restore_before(what: str, before: float, yes: bool, dry_run: bool, as_json: bool, socket: Path | None) -> None:
+def restore_before(
+    what: str, before: float, log_of: str, yes: bool, dry_run: bool, as_json: bool, socket: Path | None
+) -> None:
     """Run the command. Raises Failure, and Exit if a path can't be restored."""
     if not what:
         raise click.UsageError("PATH is empty: name a directory, a file or a tree")
-    query = RestoreBeforeQuery(named(what), min(before, MAX_TIMESTAMP), dry_run=dry_run or not yes)
+    query = RestoreBeforeQuery(named(what), min(before, MAX_TIMESTAMP), dry_run=dry_run or not yes, log_of=log_of)
     plan = _ask(query, socket)
     if is_asked := not (yes or dry_run) and any(not step.error for step in plan.steps):
         _show(plan, _MAX_LISTED, err=as_json)
@@ -52,7 +55,8 @@ def restore_before(what: str, before: float, yes: bool, dry_run: bool, as_json: 
 def _ask(query: RestoreBeforeQuery, socket: Path | None) -> RestorePlan:
     with agent(socket) as client:
         try:
-            return client.ask(query, RestorePlan)
+            work = "comparing, and asking for versions" if query.dry_run else "fetching and restoring files"
+            return client.decode(client.request(query, lambda: say(f"l2sync: {work} ...", err=True)), RestorePlan)
         except KeyboardInterrupt:
             if not query.dry_run:
                 say("l2sync: a restore that has begun goes on in the agent: see l2sync log --deployments", err=True)
@@ -93,4 +97,4 @@ def _summary(plan: RestorePlan) -> Iterator[str]:
     done = ", ".join(f"{counts[action]:,} {words}" for action, words in _DONE.items() if counts[action])
     yield f"{'restored' if plan.applied else 'would restore'} {what} to {when}: {done}{rest}"
     if plan.applied:
-        yield f"to undo this: {restore_command(plan.tree, plan.path, plan.started)}"
+        yield f"to undo this: {restore_command(plan.tree, plan.path, plan.started, plan.node)}"

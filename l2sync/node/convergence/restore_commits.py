@@ -37,8 +37,8 @@ def obstacle(shared: SharedTree) -> str | None:
         return f"{shared.name} only receives changes here (direction = receive): restore on a host that sends"
     if shared.paused is not None:
         return f"{shared.name} is paused: {shared.paused}"
-    if shared.question is not None:
-        return f"{shared.name} awaits a decision first: {shared.question}"
+    if (question := shared.question or shared.holds.waits) is not None:
+        return f"{shared.name} awaits a decision: {question}; then repeat this"
     if not shared.scanned or shared.joining or shared.stale_rejoin is not None:
         return f"{shared.name} has not been compared with the cluster yet: run l2sync flush, and try again"
     return None

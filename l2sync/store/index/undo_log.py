@@ -49,9 +49,13 @@ class RowKind(IntEnum):
     CHANGES = 0
     BOUNDARY = 1
     """The start of the log, or the start or end of a restore."""
-    AWAY = 2
-    """The host stops following the cluster."""
-    BACK = 3
+    STOPPED = 2
+    """The agent stops, or the tree is paused."""
+    STARTED = 3
+    """The agent starts, perhaps after a crash, and has yet to catch up."""
+    ALONE = 4
+    """The host has caught up with no peer that is online."""
+    PRESENT = 5
 
 
 class After(IntEnum):
@@ -131,7 +135,9 @@ class UndoLog:
     def __init__(self, database: Database, outbox: Outbox) -> None:
         self._database, self._outbox = database, outbox
         self._opened_ms = _now_ms()
-        self._is_checked = self.is_away = False
+        self._is_checked = False
+        self.presence, self.may_be_filling = RowKind.STARTED, True
+        """What `set_presence` and `set_filling` were last given. Any thread."""
         self._size = self._thinned = self._trimmed_ms = 0
         self._compress = zstandard.ZstdCompressor(level=1, write_checksum=True).compress
         self.committed_ms = 0
@@ -146,7 +152,7 @@ class UndoLog:
         last = execute("SELECT outbox FROM undo_log ORDER BY number DESC LIMIT 1").fetchone()
         if last is None or last[0] != self._outbox.last:
             execute("DELETE FROM undo_log")
-        self._insert(self._opened_ms, self._outbox.last, RowKind.BACK)
+        self._insert(self._opened_ms, self._outbox.last, RowKind.STARTED)
         self._measure()
 
     def committed(self) -> None:
@@ -182,6 +188,7 @@ class UndoLog:
         """Record that the index has lost entries that will come back, or that the tree is in sync."""
         if is_filling != bool(self._database.meta(_FILLING)):
             self._database.set_meta(_FILLING, "1" * is_filling)
+        self.may_be_filling = is_filling
 
     def set_part(self, part: str) -> None:
         """Begin anew if the index is to have another part of the tree than before. The whole is the empty text."""
@@ -193,11 +200,11 @@ class UndoLog:
                 self._database.set_meta(_PART, part)
             self.committed()
 
-    def set_away(self, is_away: bool) -> None:
-        """Record whether the host is cut off from the cluster's changes, if that has changed."""
-        if is_away != self.is_away:
-            self.mark(RowKind.AWAY if is_away else RowKind.BACK)
-            self.is_away = is_away
+    def set_presence(self, presence: RowKind) -> None:
+        """Record how far the host follows the cluster's changes, if that has changed."""
+        if presence != self.presence:
+            self.mark(presence)
+            self.presence = presence
 
     def _insert(self, at_ms: int, outbox: int, kind: RowKind, packed: bytes = b"") -> None:
         self._database.execute("INSERT INTO undo_log VALUES(NULL, ?, ?, ?, ?)", (at_ms, outbox, int(kind), packed))

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from l2sync.agent.history.deployments import deployments
-from l2sync.agent.history.past import OutOfReach, entry_of, last_loss, past_of
+from l2sync.agent.history.past import ALONE, PRESENT, STOPPED, OutOfReach, entry_of, last_loss, past_of
 from l2sync.modtree import Kind, Observation, to_entry
 from l2sync.store.index.index import Index
 from l2sync.store.index.undo_log import ABSENT, MIN_AGE_MS, UNKNOWN, RowKind
@@ -54,7 +54,18 @@ def test_the_state_before_a_time_survives_a_restart(history):
     history.put(b"d/f")
     assert history.at(second, b"d") == {b"d/f": first, b"d/new": ABSENT}
     assert history.at(second + 1) == {b"d/f": second}
-    assert [past_of(history.rows(), b"", at).was_away for at in (second, second + 1)] == [False, True]
+    assert [past_of(history.rows(), b"", at).presence for at in (second, second + 1)] == [PRESENT, STOPPED]
+
+
+def test_a_host_that_is_cut_off_is_so_between_its_own_changes(history):
+    history.index.undo_log.set_presence(RowKind.PRESENT)
+    shared = history.put(b"f")
+    history.now += 5000
+    history.index.undo_log.set_presence(RowKind.ALONE)
+    alone, _ = history.put(b"g"), history.put(b"h")
+    found = [past_of(history.rows(), b"", at) for at in (shared + 10, alone + 5000)]
+    expected = [(PRESENT, set(), True), (ALONE, {b"g"}, False)]
+    assert [(one.presence, one.unshared, one.is_close) for one in found] == expected
 
 
 def written_by_an_earlier_release(history):
