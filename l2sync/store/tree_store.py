@@ -33,7 +33,7 @@ from .index.owner_switch import open_index, take_over
 from .index.positions import drop_positions
 from .index.undo_log import RowKind
 from .live_databases import LiveDatabases
-from .options import TreeOptions
+from .options import TreeOptions, exclude_of
 from .root.ballast import SIZE as BALLAST_SIZE
 from .root.ballast import restore_ballast
 from .root.marker import MARKER, hide_from_git
@@ -74,7 +74,7 @@ class TreeStore:
         """All entries that the agent knows of the tree, with the signatures of their files."""
         self.guard = guard
         """Decides whether the tree's root can be trusted now."""
-        self.ignore_rules = IgnoreMatcher(options.patterns, options.ignore_file, index, options.exclude)
+        self.ignore_rules = IgnoreMatcher(options.patterns, options.ignore_file, index, exclude_of(options))
         """The rules in force: those of the configuration, and those of ignore files in the tree."""
         self.trust = Privileges(options.privileged, index, options.withheld, name)
         """Decides which entries of other hosts are refused."""
@@ -202,7 +202,7 @@ class TreeStore:
             return self._read_index()
 
     def _read_index(self) -> ModTree:
-        self.index.undo_log.set_part("\n".join(self.options.exclude))
+        self.index.undo_log.set_part("\n".join(exclude_of(self.options)))
         forget_excluded(self.index, self.ignore_rules.exclude)
         return ModTree.of_packed(self.index.packed(), self.options.copies_aside)
 

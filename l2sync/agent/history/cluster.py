@@ -104,8 +104,10 @@ class ClusterHistory:
             try:
                 for _ in range(_MAX_PAGES):
                     page = await self._versions_on(host, call)
-                    where = self._tree[0], str(root)
-                    found[host] += (KeptVersion(*where, display_path(one[0]), *one, (host,)) for one in page.versions)
+                    found[host] += (
+                        KeptVersion(call.tree, str(root), display_path(at), at, name, kind, size, mtime, kept, (host,))
+                        for at, name, kind, size, mtime, kept in page.versions
+                    )
                     if page.rest is None:
                         return
                     call = replace(call, since_ns=page.rest)
