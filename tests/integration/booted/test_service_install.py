@@ -59,10 +59,10 @@ def test_install_upgrade_and_remove(hosts: Hosts, tmp_path: Path) -> None:
     host.do(f"l2sync workload add shop --tree www --engine systemd --user www-data -- {WORKLOAD}")
     host.until("cat /srv/www/out/version", "l2sync 0.")
 
-    assert "nothing changed: " in host.do("l2sync service install")
-    host.do(f"rm /srv/www/out/version && touch {VENV}/lib/python3*/site-packages/l2sync/__init__.py")  # an upgrade
-    assert "restarted l2sync-gate.service" in host.do("l2sync service install")
+    host.do("rm /srv/www/out/version")
+    assert "restarted l2sync-gate.service" in host.do("l2sync service install"), "packages were installed since"
     host.until("cat /srv/www/out/version", "l2sync 0.")
+    assert "nothing changed: " in host.do("l2sync service install")
 
     host.do("l2sync service remove")
     assert "l2sync" not in host.do("systemctl list-units --type=service --state=active,activating,failed")
