@@ -54,6 +54,8 @@ nav:
       - getting-started.md
       - install.md
       - containers.md
+      - automation.md
+      - trees.md
       - upgrade.md
       - operations.md
       - troubleshooting.md
@@ -61,6 +63,7 @@ nav:
       - status.md
       - conflicts.md
       - ignoring.md
+      - partial-hosts.md
       - attributes.md
       - hooks.md
       - security.md
