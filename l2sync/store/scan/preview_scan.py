@@ -15,7 +15,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.excluded_rows import forget_excluded
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.owner_switch import open_index
-from l2sync.store.options import TreeOptions
+from l2sync.store.options import TreeOptions, exclude_of
 from l2sync.store.root.marker import MARKER
 
 from .scan_options import ScanOptions
@@ -49,7 +49,7 @@ def glance(root: Path, index: Path | None, options: TreeOptions, author: str | N
                 shutil.copyfile(f"{index}{end}", f"{copy}{end}")
         with closing(Beneath(root)) as beneath, closing(open_index(copy, options.owners_by_name, author)) as own:
             beneath.home.only_look(os.open(place, DIRECTORY))
-            ignore = IgnoreMatcher(options.patterns, options.ignore_file, own, options.exclude)
+            ignore = IgnoreMatcher(options.patterns, options.ignore_file, own, exclude_of(options))
             forget_excluded(own, ignore.exclude)
             ignore.refresh(beneath)
             found = Scanner(beneath, own, ignore, ScanOptions(options.devices)).whole()
