@@ -12,3 +12,8 @@ _WIDE = 1 << 14
 def console(folded: bool = True) -> Console:
     """A console for tables of printable text. Unless ``folded``, lines are wrapped on a terminal only."""
     return Console(highlight=False, markup=False, emoji=False, width=None if folded or sys.stdout.isatty() else _WIDE)
+
+
+def error_console() -> Console:
+    """A console for printable text on standard error."""
+    return Console(highlight=False, markup=False, emoji=False, stderr=True)

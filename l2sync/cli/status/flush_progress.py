@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import select
 
-from rich.console import Console
 from rich.live import Live
 
 from l2sync.cli.base.agent_status import ask_status
+from l2sync.cli.base.console import error_console
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError, Unresponsive
 from l2sync.schema.status import Status
@@ -22,7 +22,7 @@ _MAX_REASONS = 5
 
 def show_until_reply(client: Client, tree: str | None) -> None:
     """Update the display on standard error until the client's reply has come. Raises Unresponsive."""
-    with Live(console=Console(stderr=True), auto_refresh=False, transient=True, redirect_stdout=False) as live:
+    with Live(console=error_console(), auto_refresh=False, transient=True, redirect_stdout=False) as live:
         try:
             with client.another() as other:
                 while True:
