@@ -48,8 +48,6 @@ class TreeOptions:
     """The agent's own files in the tree: they are not scanned, and other hosts' changes of them are refused."""
     warnings: tuple[str, ...] = ()
     """What the status says about these options."""
-    exclude: tuple[str, ...] = ()
-    """Patterns of the paths that this host does without. They are neither scanned nor in the index."""
 
     @property
     def patterns(self) -> tuple[str, ...]:
