@@ -29,7 +29,7 @@ from .merge_plan import is_news, make_plan
 from .obsolete_entries import merge_rule, set_obsolete_aside, without_early_old_names
 from .opening_gate import OpeningGate
 from .orphans import release_orphans, without_orphans
-from .partial_peers import is_blind_replacement, without_unverifiable_openings
+from .partial_peers import blind_replacements, without_unverifiable_openings
 from .pointer_filter import CATCHING_UP, without_dangling_links, without_early_pointers
 from .probe import digest_in_pieces
 from .receive_budget import ReceiveBudget
@@ -123,7 +123,7 @@ class BatchCommits:
             entries = PackedEntries.of(entries) + make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
             rule, is_current = merge_rule(shared, self.ctx.day(now)), shared.tree.changes == changes
-            rule = rule._replace(is_blind=partial(is_blind_replacement, self.ctx, shared))
+            rule = rule._replace(blind=blind_replacements(self.ctx, shared, entries))
             plan = make_plan(shared.tree, entries, shared.receives_only, rule, compared if is_current else None)
             batch.put_off.update(dict.fromkeys(sorted(plan.postponed), CATCHING_UP))  # so that the origin's flush waits
             keep_closed(plan, batch.closed)

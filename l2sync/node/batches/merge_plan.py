@@ -40,8 +40,8 @@ class MergeRule(NamedTuple):
     """The same for packed files that are `Relation.CONCURRENT`. It returns None if they have to be unpacked."""
     unpacks: frozenset[Relation] = frozenset()
     """The relations for which ``one`` may have another outcome than the winner rule, and must be asked."""
-    is_blind: Callable[[Entry], bool] = lambda entry: False
-    """Whether an entry's author excludes something that exists below its path."""
+    blind: frozenset[TreePath] = frozenset()
+    """The directories that are replaced by a host which excludes some of their content."""
 
 
 WINNER_RULE = MergeRule()
@@ -215,7 +215,7 @@ class MergePlan:
         their way, or the node that sent the entry will hear of that content. Else both are kept.
         """
         before = self.standing(path)
-        if before is not None and before.kind is Kind.DIR and not self.rule.is_blind(entry):
+        if before is not None and before.kind is Kind.DIR and path not in self.rule.blind:
             del self.targets[path]
             self.postponed.add(path)
             self.below[parent(path)].discard(path)

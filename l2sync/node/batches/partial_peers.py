@@ -26,9 +26,14 @@ def without_unwanted(ctx: Context, shared: SharedTree, entries: PackedEntries) -
     return entries.select([not all(exclude(path) for exclude in rules) for path in entries.paths])
 
 
-def is_blind_replacement(ctx: Context, shared: SharedTree, entry: Entry) -> bool:
-    """Whether an entry takes the place of a directory with content that its author excludes, and will never hear of."""
-    return any(peer.name == entry.host and _hides_content(shared, peer, entry.path) for peer, _ in ctx.sharing(shared))
+def blind_replacements(ctx: Context, shared: SharedTree, entries: PackedEntries) -> frozenset[TreePath]:
+    """The entries' paths that are directories with content which the author excludes, and will never hear of."""
+    authors = {peer.name: peer for peer, _ in ctx.sharing(shared) if not shared.parts.is_covered_by(peer)}
+    if not authors:
+        return frozenset()
+    listed = entries.unpacking_at(set(shared.tree.with_children(entries.paths))).exceptions
+    files = (one for one in listed if one.kind not in (Kind.DIR, Kind.TOMBSTONE) and one.host in authors)
+    return frozenset(one.path for one in files if _hides_content(shared, authors[one.host], one.path))
 
 
 def without_unverifiable_openings(
