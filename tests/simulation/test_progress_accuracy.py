@@ -79,7 +79,12 @@ def assert_true(samples: list[Sample], total: int) -> None:
 @pytest.mark.system
 @pytest.mark.parametrize(
     ("sizes", "loss"),
-    [([FILE] * 20, 0), ([FILE] * 20, 0.02), pytest.param([2000] * 4000, 0, marks=pytest.mark.deep), ([2000] * 1500 + [FILE] * 12, 0)],
+    [
+        ([FILE] * 20, 0),
+        ([FILE] * 20, 0.02),
+        pytest.param([2000] * 4000, 0, marks=pytest.mark.deep),
+        ([2000] * 1500 + [FILE] * 12, 0),
+    ],
     ids=["large", "lossy", "small", "mixed"],
 )
 def test_all_hosts_know_the_whole_size_and_the_time_left(sizes: list[int], loss: float) -> None:
