@@ -17,7 +17,7 @@ from random import Random
 
 import msgspec
 
-from .generator import OPERATIONS, make, make_partial, make_udp, mutate
+from .generator import OPERATIONS, make, make_partial, make_udp, make_undo, mutate
 from .judges import Judge
 from .loader import MEASURED
 from .plants import PLANTS
@@ -43,6 +43,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     add("--jobs", type=int, default=1, metavar="J", help="processes to run them in (1)")
     add("--udp", action="store_true", help="run all new scenarios over UDP, instead of one in nine")
     add("--partial", action="store_true", help="let some hosts of all new scenarios exclude paths")
+    add("--undo", action="store_true", help="add point-in-time restores to all new scenarios")
     add("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
     add("--plants", action="store_true", help="list the bugs that can be planted")
     add("--replay", type=Path, metavar="FILE", help="run one stored scenario, and print its history")
@@ -133,6 +134,8 @@ class Search:
                 # Later ones reach rarer code. They also tend to be slow, so the faster of two is taken.
                 pair = (self._corpus[int(len(self._corpus) * rng.random() ** 0.5)] for _ in range(2))
                 return mutate(min(pair, key=lambda kept: kept[0])[1], seed), True
+            if self._arguments.undo:
+                return make_undo(seed), False
             if self._arguments.partial:
                 return make_partial(seed), False
             return (make_udp if self._arguments.udp else make)(seed), False

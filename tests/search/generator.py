@@ -53,7 +53,7 @@ FAULTS = {
 }
 """The operations, each with its weight."""
 OPERATIONS = {*CHANGES, *COMMANDS, *FAULTS, "unpack", "odd", "mkfifo", "decide", "snapshot"} - {"remake"}
-OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", "wipe", "exclude", OUTAGE, BUSY_LOGS}
+OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", "wipe", "exclude", "undo", OUTAGE, BUSY_LOGS}
 """All that a scenario may have."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
@@ -118,6 +118,18 @@ def make_partial(seed: int) -> Scenario:
         change = Operation("exclude", rng.randrange(1, hosts), other=patterns, n=rng.randrange(2), **times)
         operations.insert(rng.randint(0, len(operations)), change)
     return replace(scenario, hosts=hosts, released=(), operations=tuple(operations), excludes=("", *excludes))
+
+
+def make_undo(seed: int) -> Scenario:
+    """A scenario with point-in-time restores, each to a moment between two earlier operations."""
+    scenario, rng = _over_ethernet(seed), Random(f"undo {seed}")
+    operations = list(scenario.operations)
+    for _ in range(rng.randint(1, 3)):
+        at, after_ms = rng.randint(1, len(operations)), rng.choice(_GAPS_MS[-6:])
+        ago = after_ms + sum(op.after_ms for op in operations[rng.randrange(at) + 1 : at]) + 1
+        host, path = rng.randrange(scenario.hosts), rng.choice(("", "", "", *DIRECTORIES))
+        operations.insert(at, Operation("undo", host, path, ms=ago, after_ms=after_ms))
+    return replace(scenario, released=(), operations=tuple(operations))
 
 
 def _over_ethernet(seed: int) -> Scenario:

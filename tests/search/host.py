@@ -20,6 +20,7 @@ import trio
 import trio.testing
 
 from l2sync.agent.config.template import configuration_text
+from l2sync.agent.control.history_requests import FIRST_BATCH
 from l2sync.agent.host.join_marks import clear_invited, mark_invited
 from l2sync.agent.runtime import udp_service
 from l2sync.agent.runtime.open_link import EVERYWHERE, OpenLink, open_link, ping_opener
@@ -27,6 +28,7 @@ from l2sync.link import MultiLink
 from l2sync.schema.named import Named
 from l2sync.schema.requests import Reply, StatusQuery, decode_reply, encode_line
 from l2sync.schema.status import Status
+from l2sync.store import TreeStore
 
 from .disk import Disk
 from .kernel import MS, stat_calls
@@ -54,9 +56,18 @@ def replace_io() -> None:
         _module(package, "agent.node_runtime").Worker = partial(SimulatedWorker, ending)
         _module(package, "agent.agent").open_link = _open_link
     udp_service.bind_udp, udp_service.UdpSocket = lambda port: None, _open_udp_socket
+    TreeStore.commit = _noting_restores(TreeStore.commit)
     trio.to_thread.run_sync = run_in_no_thread
     msgspec.structs.fields = cache(msgspec.structs.fields)  # it evaluates annotations for each configuration
     sqlite3.connect = partial(_connect, sqlite3.connect)
+
+
+def _noting_restores(commit: Callable[..., T]) -> Callable[..., T]:
+    def noted(store: TreeStore, key: tuple[int, int], *more: object) -> T:
+        cast(AgentProcess, current_agent()).has_restored |= key[1] >= FIRST_BATCH
+        return commit(store, key, *more)
+
+    return noted
 
 
 def current_agent() -> AgentProcess | None:
@@ -98,6 +109,8 @@ class AgentProcess:
         self.alive = True
         self.is_waiting = False
         """Whether it waits for its next attempt to start. Until then it watches nothing."""
+        self.has_restored = False
+        """Whether the present job has committed writes of a restore, which are its user's acts."""
         self.databases: list[sqlite3.Connection] = []
         self.clients: set[trio.CancelScope] = set()
         self._agent: Any = None
@@ -141,12 +154,15 @@ class AgentProcess:
         return self.host.job_delay(queued)
 
     def do_job(self, job: Callable[[], T], commanded: bool) -> outcome.Outcome[T]:
-        self.host.world.working = self
+        self.host.world.working, self.has_restored = self, False
         with stat_calls() as inodes:
             result = outcome.capture(job)
         self.host.world.cost.job_done(self.host, inodes)
         self.host.world.space.job_done(self.host)
-        self.host.world.agent_worked(self.host, commanded)
+        if self.has_restored:
+            self.host.world.user_acted(self.host, by_command=True)
+        else:
+            self.host.world.agent_worked(self.host, commanded)
         return result
 
     async def stop(self) -> None:

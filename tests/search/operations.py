@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import time
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
@@ -14,6 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.schema import requests
+from l2sync.schema.history import RestoreBeforeQuery
 from l2sync.schema.requests import Reply
 
 from . import busy_tree, disk, kernel
@@ -115,6 +117,10 @@ class Commands:
         """Restore a kept version, or all deleted files of a directory."""
         with self._changing():
             await self._ask(requests.RestoreQuery(self._host.named(op.path)))
+
+    async def undo(self, op: Operation) -> None:
+        """Restore a path to what it was ``ms`` ago."""
+        await self._ask(RestoreBeforeQuery(self._host.named(op.path), time.time() - op.ms / 1000))
 
     async def resolve(self, op: Operation) -> None:
         """Resolve all conflicts. ``n`` chooses `--keep`."""

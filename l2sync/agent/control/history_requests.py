@@ -45,7 +45,7 @@ from .path_names import PathNames, Refusal
 
 _POLL_S = 0.02
 _SETTLING_S = 60.0
-_FIRST_BATCH = 1 << 32
+FIRST_BATCH = 1 << 32
 """Above the numbers of all batches that are sent."""
 _PARTIAL = "this host has only a part of the tree (exclude): restore on a host that has all of it"
 
@@ -68,7 +68,7 @@ class HistoryRequests:
     ) -> None:
         self._driver, self._watches, self._roots, self._local, self._status = driver, watches, roots, local, status
         self._naming = PathNames(roots)
-        self._numbers = itertools.count(_FIRST_BATCH)
+        self._numbers = itertools.count(FIRST_BATCH)
         self._submit, self._submitted = trio.open_memory_channel[Callable[[], Awaitable[None]]](0)
 
     async def run(self) -> None:
