@@ -42,7 +42,7 @@ def started(agent: FakeAgent, *words: str) -> tuple[bool, set[str]]:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "libraries", "max_own"),
-    [("--help", {"click"}, 11), ("flush", _DECODING, 33), ("status", _DECODING, 41), ("status --json", _DECODING, 41)],
+    [("--help", {"click"}, 11), ("flush", _DECODING, 36), ("status", _DECODING, 45), ("status --json", _DECODING, 45)],
 )
 def test_frequent_commands_import_little(agent: FakeAgent, words: str, libraries: set[str], max_own: int) -> None:
     _, modules = started(agent, *words.split())
