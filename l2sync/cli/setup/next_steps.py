@@ -16,10 +16,10 @@ from .tree_roots import has_files
 
 
 def invitation_line(config: Path = DEFAULT_CONFIG) -> str:
-    """The command line by which another host joins the cluster of this one."""
+    """The command line by which another host joins the cluster of this one, assuming the same init system."""
     invite = shlex.join(["l2sync", "invite", *_config_option(config)])
     remote = invite if "'" not in invite else shlex.quote(invite)  # ssh passes it to a second shell
-    return f"ssh {shlex.quote(socket.gethostname())} {remote} | l2sync init --invite - --start"
+    return f"ssh {shlex.quote(socket.gethostname())} {remote} | l2sync init --invite -" + " --start" * is_booted()
 
 
 def on_other_hosts(config: Config) -> list[str]:
@@ -27,7 +27,8 @@ def on_other_hosts(config: Config) -> list[str]:
     options = " --allow-identity" * any(tree.allow_identity for tree in config.trees)
     options += " --privileged" * any(tree.privileged for tree in config.trees)
     firewall = [f"Firewalls must let the other hosts reach UDP port {config.cluster.port}."] * config.cluster.uses_udp
-    return ["", *firewall, "Then, on each other host:", f"    {invitation_line(Path(config.file))}{options}"]
+    run = [] if is_booted() else ["    l2sync run"]
+    return ["", *firewall, "Then, on each other host:", f"    {invitation_line(Path(config.file))}{options}", *run]
 
 
 def to_join_instead(config: Config) -> list[str]:

@@ -21,7 +21,7 @@ from l2sync.agent.config.hooks import parse_hooks
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.host.key_file import read_keys, write_key
 from l2sync.cli.base.gate_settings import read_gate_settings
-from l2sync.cli.setup import check, host_plan, init
+from l2sync.cli.setup import check, host_plan, init, next_steps
 from l2sync.cli.setup.host_checks import host_faults
 from tests.rig.full_config import FULL_CONFIG
 
@@ -70,7 +70,17 @@ def test_init_writes_a_sound_configuration_and_a_key(l2sync: Run, tmp_path: Path
     assert [(tree.name, tree.path) for tree in config.trees] == [("www", f"{tmp_path}/www")]
     assert len(read_keys(Path(config.cluster.key_file))) == 1
     assert "on each other host" in out
-    assert f" l2sync invite --config {tmp_path}/etc/l2sync.toml | l2sync init --invite - --start\n" in out
+
+
+@pytest.mark.parametrize(
+    ("booted", "ending"), [(True, "--start --privileged"), (False, "--privileged\n    l2sync run")]
+)
+def test_the_join_line_has_start_only_under_systemd(
+    l2sync: Run, flags: list[str], monkeypatch: pytest.MonkeyPatch, booted: bool, ending: str
+) -> None:
+    monkeypatch.setattr(next_steps, "is_booted", lambda: booted)
+    out = l2sync("init", *flags, "--privileged")[1]
+    assert out.endswith(f" l2sync invite --config {flags[1]} | l2sync init --invite - {ending}\n")
 
 
 def test_init_keeps_a_key_that_was_copied_here(l2sync: Run, tmp_path: Path, flags: list[str]) -> None:
