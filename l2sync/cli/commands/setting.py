@@ -23,6 +23,7 @@ from l2sync.schema.shown import shown_setting
 
 from .key_rotation import DROP_KEY, USE_KEY, KeyStep, timeout_option
 
+_AGENTS_PREFIX = "l2sync/"
 _MAX_RATE = "l2sync/max_rate"
 _AGAIN_S = 1.0
 _WATCH_S = 30.0
@@ -101,8 +102,8 @@ def set_(
 ) -> None:
     """Set NAME to VALUE. Exit status 1: it does not have the version that --if names.
 
-    Without --if, a setting that has this value keeps its version. A step of a key rotation waits until the online hosts
-    are ready for it, and then until they have taken it.
+    An equal value gets a new version too, except below l2sync/ without --if. A step of a key rotation waits until the
+    online hosts are ready for it, and then until they have taken it.
     """
     if group:
         _without_versions(as_json or version is not None)
@@ -149,7 +150,9 @@ def _without_versions(asked: bool) -> None:
 
 def _change(client: Client, query: SetSettingQuery, as_json: bool, is_wanted: Callable[[SettingInfo], bool]) -> None:
     # A compare-and-swap always writes, so that only one of two that race can succeed.
-    if query.version is None and is_wanted(done := client.ask(GetSettingQuery(query.name), SettingInfo)):
+    # So does a write of a program's setting, whose watchers may wait for the version alone.
+    is_setup = query.version is None and query.name.startswith(_AGENTS_PREFIX)
+    if is_setup and is_wanted(done := client.ask(GetSettingQuery(query.name), SettingInfo)):
         say_unchanged(f"{query.name} {'has this value' if done.version else 'is not set'}", err=as_json)
     else:
         done = client.ask(query, SettingInfo)

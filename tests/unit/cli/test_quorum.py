@@ -278,7 +278,7 @@ def test_settings_are_read_and_changed(agent: FakeAgent, l2sync: Run) -> None:
     assert told == {"name": "a", "version": 7, "value": "café\x1b", "value_base64": "Y2Fmw6kb"}
     assert l2sync("setting", "set", "a", "1", "--if", "7")[:2] == (0, "")
     assert json.loads(l2sync("setting", "unset", "a", "--json")[1]) == {"name": "a", "version": 7}
-    changed = [SetSettingQuery("a", b"1", 7), GetSettingQuery("a"), SetSettingQuery("a", None)]
+    changed = [SetSettingQuery("a", b"1", 7), SetSettingQuery("a", None)]
     assert agent.asked == [GetSettingQuery("a"), GetSettingQuery("a"), *changed]
 
 

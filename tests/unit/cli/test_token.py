@@ -32,6 +32,14 @@ def test_a_token_is_printed_once_and_stored_as_a_hash(run: Run, tmp_path: Path) 
     assert os.stat(tmp_path / "tokens").st_mode & 0o777 == 0o644, "the gate can read it, and only root can change it"
 
 
+def test_a_repeated_add_prints_nothing_that_could_pass_for_a_token(run: Run, tmp_path: Path) -> None:
+    token = run("add", "grafana", "--role", "read")[1].strip()
+    code, text, error = run("add", "grafana", "--role", "read")
+    assert (code, text) == (0, "") and error.startswith("nothing changed: ")
+    known = TokenFile(tmp_path / "tokens")
+    assert known.find(token) == ("grafana", "read") and known.find("") is None
+
+
 def test_a_removed_token_is_no_longer_known(run: Run, tmp_path: Path) -> None:
     texts = {name: run("add", name, "--role", "admin")[1].strip() for name in ("a", "b")}
     known = TokenFile(tmp_path / "tokens")
