@@ -152,7 +152,11 @@ def test_the_role_sets_up_a_cluster_and_then_changes_nothing(controller: Control
     # It joins again, and all get a further tree
     settings = {"tree.conf.keep_versions_days": 3, "tree.conf.ignore": ["a b"], "cluster.max_rate": "1Gbit"}
     controller.variables |= {"l2sync_trees": {"conf": "/srv/it's conf"}, "l2sync_settings": settings}
-    controller.variables["l2sync_engines"] = ["process"]
+    controller.play("--limit=web1", fails=True)
+    assert "l2sync_trees of web1 lacks: www." in controller.log
+    first.do("test ! -e /etc/l2sync/cluster.key")
+    www = "{{ '/data/www' if inventory_hostname == 'web3' else '/srv/www' }}"
+    controller.variables |= {"l2sync_trees": {"www": www, "conf": "/srv/it's conf"}, "l2sync_engines": ["process"]}
     controller.play()
     first.until("cat /srv/www/index.html", first.name)
     first.do("cd /srv/it*conf && echo new >file")

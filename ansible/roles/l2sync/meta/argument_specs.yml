@@ -7,7 +7,7 @@ argument_specs:
         type: str
         required: true
       l2sync_trees:
-        description: Each tree's path on this host, by its name. A new host also gets the inviting host's other trees.
+        description: Each tree's path on this host, by its name. A new host must list all trees of the inviting host.
         type: dict
         required: true
       l2sync_hosts:

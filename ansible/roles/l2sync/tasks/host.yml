@@ -5,6 +5,19 @@
   register: _l2sync_tree_list
   changed_when: false
 
+# An invitation has all trees. One that is not meant for this host would be copied here, and local files merged into it.
+- name: Check that a new host is invited only to its own trees
+  ansible.builtin.assert:
+    that: _l2sync_unlisted | length == 0
+    fail_msg: >-
+      l2sync_trees of {{ inventory_hostname }} lacks: {{ _l2sync_unlisted | join(', ') }}.
+      A new host gets all trees of {{ _l2sync_inviter }}, which invites it. List them, or put a host without them first
+      in l2sync_hosts.
+    quiet: true
+  vars:
+    _l2sync_unlisted: "{{ _l2sync_init_trees | reject('in', l2sync_trees) | list }}"
+  when: _l2sync_is_new | bool
+
 - name: Create the first host's trees
   ansible.builtin.command:
     argv: [install, --directory, --, "{{ item }}"]
