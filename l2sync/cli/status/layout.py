@@ -110,7 +110,18 @@ class Indented:
         return [[(" " * (self._rest if number else self._first) + text, "")] for number, text in enumerate(texts)]
 
 
-Block: TypeAlias = Text | Table | Labelled | Indented
+class Command:
+    """An indented command to copy. It is never wrapped, because a shell would run its first line alone."""
+
+    def __init__(self, text: str, style: str = "") -> None:
+        self._text, self._style = text, style
+
+    def lines(self, width: int) -> list[Line]:
+        """Its only line, which may exceed the width."""
+        return [[(" " * _GAP, ""), (self._text, self._style)]]
+
+
+Block: TypeAlias = Text | Table | Labelled | Indented | Command
 
 
 def lay_out(blocks: Iterable[Block], width: int) -> list[Line]:

@@ -24,7 +24,7 @@ from l2sync.schema.wording import amount, count, missing_text, moment, some_name
 
 from .details import details, room
 from .held import choices, held_text
-from .layout import Block, Labelled, Table, Text
+from .layout import Block, Command, Labelled, Table, Text
 from .transfers import transfers
 
 _DOING = {"apply": "cannot be updated", "read": "cannot be read"}
@@ -63,6 +63,9 @@ def render_status(status: Status, verbose: bool = False) -> list[Block]:
     parts += transfers(status.trees, verbose)
     if notes := _notes(status):
         parts += [Text(), _sentences(notes)]
+    if unshared := [tree for tree in status.trees if tree.unshared and tree.similar is None]:
+        parts += [Text(), Text(f"to sync {some_names([one.name for one in unshared])}, run on another host:", "yellow")]
+        parts += [Command(_add_command(tree), "yellow") for tree in unshared]
     parts += [Text(), _peers(status, verbose)]
     if status.workloads:
         parts += [Text(), _workloads(status.workloads)]
@@ -106,10 +109,11 @@ def _trees(status: Status, verbose: bool) -> Table:
     return table
 
 
-def _other_trees(trees: Sequence[OtherTreeInfo]) -> Iterable[Text]:
+def _other_trees(trees: Sequence[OtherTreeInfo]) -> Iterable[Block]:
     for tree in trees[:_MAX_OTHER_TREES]:
         who = f"{some_names(tree.nodes)} {'has' if len(tree.nodes) == 1 else 'have'}"
-        yield Text(f"{who} the tree {tree.name}; to sync it here: {_add_command(tree)}", "dim")
+        yield Text(f"{who} the tree {tree.name}; to sync it here:", "dim")
+        yield Command(_add_command(tree), "dim")
     if len(trees) > _MAX_OTHER_TREES:
         yield Text(f"and {len(trees) - _MAX_OTHER_TREES} more: l2sync tree list", "dim")
 
@@ -154,7 +158,7 @@ def _notes(status: Status) -> list[tuple[str, Text]]:
 
 
 def _missing(tree: TreeInfo) -> Iterable[Text]:
-    """Which hosts don't have a tree, and what to do if none has."""
+    """Which hosts don't have a tree, and the name that may have been meant."""
     if tree.missing_on:
         yield Text(missing_text(tree.missing_on, "it"), "yellow" if tree.unshared else "dim")
     if tree.unshared and tree.similar is not None:
@@ -162,8 +166,6 @@ def _missing(tree: TreeInfo) -> Iterable[Text]:
         yield Text(
             f"{meant}: if that is the same tree, give it one name on all hosts, then run l2sync reload", "yellow"
         )
-    elif tree.unshared:
-        yield Text(f"to sync it, run on another host: {_add_command(tree)}", "yellow")
 
 
 def _neglected(queue: QueueInfo) -> str:

@@ -45,6 +45,18 @@ def test_what_hinders_is_said_at_once(agent: FakeAgent, l2sync: Run) -> None:
     assert "www  web2 lacks 3 entries" in out and "     paused here: disk full" in out
 
 
+@pytest.mark.parametrize("path", ["/srv/www/shop.example.org/public", "/srv" + "/long" * 30], ids=["short", "long"])
+def test_a_command_to_copy_is_never_wrapped(
+    agent: FakeAgent, l2sync: Run, monkeypatch: pytest.MonkeyPatch, path: str
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    unshared = {**STATUS["trees"][0], "path": path, "unshared": True}
+    other = {"name": "docs", "path": path, "nodes": ["web2"]}
+    agent.answer = answering({**STATUS, "trees": [unshared], "other_trees": [other]})
+    out = l2sync("status")[1]
+    assert f"l2sync tree add docs {path}" in out and f"l2sync tree add www {path}" in out
+
+
 def test_json_is_all_that_the_agent_said(agent: FakeAgent, l2sync: Run) -> None:
     status, out, _ = l2sync("status", "--json")
     assert status == 0
