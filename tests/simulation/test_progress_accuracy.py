@@ -14,6 +14,7 @@ from l2sync.frames.updtree import Backlog, Debt, TreeSize
 from l2sync.modtree import TreePath
 from l2sync.modtree.exclude_rules import ExcludeRules
 from l2sync.node import Node
+from l2sync.node.api import TreePaused, TreeResumed
 from l2sync.node.api.events import FileGroup, ScanForecast
 from l2sync.schema.status import LackInfo, Status
 from tests.rig.simulated_segment import Rules
@@ -165,6 +166,47 @@ def test_a_partial_host_lacks_only_its_part() -> None:
     assert [one and one.total for one in shown] == pytest.approx([20 * FILE, 20 * FILE, 10 * FILE], rel=0.05)
     world.run(20 * SECOND)
     assert {node(host).status(world.now).trees[0].up_to_date for host in world.hosts} == {("web0", "web1", "web2")}
+
+
+@pytest.mark.system
+def test_a_paused_host_shows_no_transfer_and_counts_from_zero_afterwards() -> None:
+    world = cluster(3)
+    paused = world.hosts[2]
+    deploy(world, [FILE] * 30)
+    world.run(3 * SECOND)
+    world.report(paused, TreePaused("www", "paused for maintenance", until=0))
+    for _ in range(15):
+        world.run(SECOND)
+        (tree,) = node(paused).status(world.now).trees
+        assert not (tree.progress or tree.pending_files) and "web2" not in (tree.up_to_date or ())
+    received = node(paused).incoming_batches.received
+    before = received["www"]
+    world.report(paused, TreeResumed("www"))
+    samples = [one for one in follow(world, skip_s=4) if one.status.node.name == "web2"]
+    assert_true(samples, received["www"] - before)
+
+
+@pytest.mark.system
+def test_new_files_that_follow_copies_are_counted() -> None:
+    world = cluster(2)
+    known = Random(9).randbytes(FILE)
+    world.write(world.hosts[0], b"known", known)
+    world.run(5 * SECOND)
+    for number in range(40):
+        world.hosts[0].disk.write(b"site0/0/%02d" % number, known, world.now)
+    deploy(world, [FILE] * 30)
+    assert_true(follow(world, skip_s=4), 30 * FILE)
+
+
+def test_the_whole_difference_is_lacked_once_if_two_hosts_report_it() -> None:
+    world = cluster(3)
+    *senders, receiver = map(node, world.hosts)
+    report = Backlog(0, True, (Debt(receiver.cluster.id, 5, 900, 900, True, False),), ())
+    for sender in senders:
+        sender.ctx.send_about(sender.trees["www"], report, world.now, receiver.cluster.id)
+    world.run(SECOND)
+    (tree,) = receiver.status(world.now).trees
+    assert tree.progress is not None and sum(one.bytes for one in tree.lacks) == tree.progress.total == 900
 
 
 def announce_scan(world: World) -> None:

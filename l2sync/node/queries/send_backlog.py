@@ -26,6 +26,8 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 MAX_SIZE = (1 << 64) - 1
 """The largest number that a `Debt` holds. A few sparse files can exceed it."""
+_SHARE_BATCHES = 2
+"""The wanted share is measured over at least so many full batches of wanted content, and about twice that at most."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +51,13 @@ class _Work(NamedTuple):
     queued: Amount
     unscanned: Amount
     batches: list[tuple[OutgoingBatch, Amount]]
+
+
+class _Demand(NamedTuple):
+    """The bytes of files that receivers were offered, and those that they have asked for."""
+
+    offered: int = 0
+    wanted: int = 0
 
 
 class Unscanned:
@@ -81,6 +90,7 @@ class SendBacklog:
         self._sent_before = outgoing_batches.sent[shared.name]
         self._last_batch = 0
         self._batched = Amount()
+        self._window_start = self._next_window_start = _Demand()
         self._sizes: dict[TreePath, int] = {}
         """The sizes of queued files, so that each is looked up once."""
         self._targets: dict[int, Amount] = {}
@@ -187,9 +197,12 @@ class SendBacklog:
         )
 
     def _wanted_share(self, batches: list[OutgoingBatch]) -> float:
-        """The share of the files' bytes that receivers have asked for so far. They had the rest already."""
+        """The share of the files' bytes that receivers have asked for lately. They had the rest already."""
         offered = self._batched.size - sum(_amount(batch).size for batch in batches if not _is_answered(batch))
         wanted = self._outgoing.sent[self._shared.name] - self._sent_before + self._outgoing.left(self._shared)
+        if wanted - self._next_window_start.wanted >= _SHARE_BATCHES * self.ctx.settings.batch_bytes:
+            self._window_start, self._next_window_start = self._next_window_start, _Demand(offered, wanted)
+        offered, wanted = offered - self._window_start.offered, max(0, wanted - self._window_start.wanted)
         passes = 1 if all(batch.current_pass is Pass.ONLY for batch in batches) else 2
         # A few small files say nothing about the large ones that follow.
         return min(wanted / offered, passes) if offered > self.ctx.settings.push_bytes else 1

@@ -162,6 +162,9 @@ class TransferProgress(Component):
     def _report(self, shared: SharedTree, sending: _Sending, unscanned: Unscanned | None, now: int) -> None:
         peers = [peer for peer, _ in self.ctx.sharing(shared) if self.ctx.supports(peer, BACKLOGS)]
         sending.report_at = now + self._report_interval - _SAMPLE_INTERVAL // 2
+        for peer, _ in self.ctx.left_out(shared):  # else its last report would be stale when it resumes
+            if sending.reported.pop(peer.session, None):
+                self.ctx.send_about(shared, _ENDED, now, peer.id)
         if not peers or BACKLOGS not in self.ctx.features:
             return
         report = _ENDED
@@ -186,7 +189,9 @@ class TransferProgress(Component):
             sending.backlog.count_new_batches()
             before, sending.sampled_entries = sending.sampled_entries, sending.backlog.released_entries
             entries += sending.sampled_entries - before
-        if is_receiving or sending is not None:
+        if shared.paused is not None:  # what arrives during a pause may be fetched again
+            state.meter = None
+        elif is_receiving or sending is not None:
             state.meter, state.busy_at = state.meter or RateMeter(state.sampled_size), now
         elif state.meter is not None and (now - state.busy_at > _REST or self.ctx.in_step(shared)):
             state.meter = None
@@ -249,16 +254,16 @@ class TransferProgress(Component):
     # --- the status -------------------------------------------------------------------------------
 
     def of(self, shared: SharedTree, now: int) -> Transfers:
-        """The transfers of a tree now."""
+        """The transfers of a tree now. A paused one has none, although it may overhear those of others."""
         state, me = self._states[shared], self.ctx.cluster.id
-        if not (state.sending or state.reports or self.incoming_batches.busy(shared)):
+        if shared.paused is not None or not (state.sending or state.reports or self.incoming_batches.busy(shared)):
             return Transfers()
         outgoing = list(state.sending.backlog.debts(state.unscanned)) if state.sending else []
         others = list(self._debts_of_peers(shared, state))
-        incoming = [debt for _, debt in others if debt.node == me]
+        incoming = [debt for _, debt in _distinct(others) if debt.node == me]
         lacks = [
             LackInfo(self._name(debt.node), self._name(source), debt.entries, debt.size, debt.lower_bound)
-            for source, debt in [*((me, debt) for debt in outgoing), *others]
+            for source, debt in _distinct([*((me, debt) for debt in outgoing), *others])
         ]
         lacks.sort(key=lambda one: (one.node, one.source))
         if not (outgoing or incoming):
@@ -266,9 +271,7 @@ class TransferProgress(Component):
         files = dict[str, PendingFileInfo]()
         for file in islice(self._files(shared, state), MAX_FILES):
             files.setdefault(file.path, file)  # a reported file may be in a batch by now
-        # Several peers may report the whole difference, which comes once. One multicast serves all receivers.
-        parts = [debt for debt in incoming if not debt.whole] + _largest([debt for debt in incoming if debt.whole])
-        parts += _largest(outgoing)
+        parts = incoming + sorted(outgoing, key=_extent)[-1:]  # one multicast serves all receivers
         entries = sum(debt.entries for debt in parts)
         return Transfers(self._progress(shared, parts, now), tuple(lacks), tuple(files.values()), entries)
 
@@ -319,8 +322,15 @@ class TransferProgress(Component):
             yield PendingFileInfo(display_path(group.path), group.size, self.ctx.name, "scanning")
 
 
-def _largest(debts: list[Debt]) -> list[Debt]:
-    return sorted(debts, key=lambda debt: (debt.size, debt.entries))[-1:]
+def _extent(debt: Debt) -> tuple[int, int]:
+    return debt.size, debt.entries
+
+
+def _distinct(debts: list[tuple[int, Debt]]) -> list[tuple[int, Debt]]:
+    """Debts with their sources. Of several that are a node's whole difference, only the largest is kept."""
+    ascending = sorted(debts, key=lambda one: _extent(one[1]))
+    whole = {debt.node: (source, debt) for source, debt in ascending if debt.whole}
+    return [*((source, debt) for source, debt in debts if not debt.whole), *whole.values()]
 
 
 def _missing(batch: IncomingBatch) -> int:
