@@ -160,4 +160,10 @@ class Cards(Judge):
         for act in self.record.acts if has_standby else ():
             if self.world.began <= act.time < (deadline := max(since, act.time) + self._TAKEOVER) < self.world.now:
                 others = (one for one in self.world.hosts if one.number != act.host)
-                self.check(all(self.world.had_before(one, act, deadline) for one in others), f"{act} came too late")
+                self.check(all(self._had(one, act, deadline) for one in others), f"{act} came too late")
+
+    def _had(self, host: Host, act: Act, deadline: int) -> bool:
+        """A restore repeats an earlier state exactly. If a host has that, no disk shows what arrived in between."""
+        states = [one.after for one in (act, *self.record.replacers(act)) if one.time < deadline and one.after]
+        twins = (one for one in self.record.by_path[act.path] if act.follows(one) and one.after in states)
+        return any(self.world.had_before(host, one, deadline) for one in (act, *twins))
