@@ -7,10 +7,10 @@ from random import Random
 import pytest
 
 from l2sync.base.time_units import DAY_S
-from l2sync.frames import ALL_FEATURES
+from l2sync.frames import ALL_FEATURES, Verdict
 from l2sync.frames.ping_extensions import PARTIAL_TREES
 from l2sync.modtree.exclude_rules import ExcludeRules
-from l2sync.node.api import FlushRequest, WhyRequest
+from l2sync.node.api import DecideRequest, FlushRequest, UndoRequest, WhyRequest
 from tests.rig.world import SECOND, Host, World
 
 from .test_world import contents
@@ -177,7 +177,7 @@ def test_a_partial_host_does_not_vouch_for_files_after_a_lost_index() -> None:
 
 def test_a_partial_host_relays_no_opening_that_would_show_a_removed_file() -> None:
     world = world_of("", "media/", "")
-    first, partial, third = world.hosts
+    first, _, third = world.hosts
     world.touch(first, first.disk.chmod(b"site", 0o700))
     at_rest(world)
     world.kill(third)
@@ -192,9 +192,85 @@ def test_a_partial_host_relays_no_opening_that_would_show_a_removed_file() -> No
     world.start(first)
     at_rest(world)
     assert third.disk.files[b"site"].mode == 0o750 and FILM not in contents(third)
-    world.touch(partial, partial.disk.chmod(b"site", 0o755))
+
+
+@pytest.mark.parametrize("pause", [0, SECOND], ids=["one scan", "two scans"])
+@pytest.mark.parametrize("remedy", [(0, 0o755), (1, 0o700)], ids=["opened", "closed"])
+def test_a_directory_in_place_of_a_private_one_shows_no_excluded_file(pause: int, remedy: tuple[int, int]) -> None:
+    world = world_of("", "media/")
+    whole, partial = world.hosts
+    world.touch(whole, whole.disk.chmod(b"site", 0o700))
     at_rest(world)
-    assert third.disk.files[b"site"].mode == 0o755
+    world.rename(partial, b"site", b"old")
+    world.run(pause)
+    world.touch(partial, partial.disk.mkdir(b"site", world.now))
+    world.run(10 * SECOND)
+    assert whole.disk.files[b"site"].mode == 0o700 and b"old/index" in contents(whole)
+    assert "web1 excludes" in whole.node.status(world.now).trees[0].failing[0].reason
+    host, mode = world.hosts[remedy[0]], remedy[1]
+    world.touch(host, host.disk.chmod(b"site", mode))
+    at_rest(world)
+    assert whole.disk.files[b"site"].mode == partial.disk.files[b"site"].mode == mode
+
+
+def test_a_file_in_place_of_a_private_directory_shows_no_excluded_file() -> None:
+    world = world_of("", "media/")
+    whole, partial = world.hosts
+    world.touch(whole, whole.disk.chmod(b"site", 0o700))
+    at_rest(world)
+    world.delete(partial, b"site")
+    world.write(partial, b"site", b"a file")
+    at_rest(world)
+    assert whole.disk.files[b"site"].mode == 0o700
+
+
+def test_a_relayed_link_does_not_overtake_excluded_files() -> None:
+    world = world_of("", "media/", "")
+    first, _, third = world.hosts
+    world.symlink(first, b"current", b"site")
+    at_rest(world)
+    world.kill(third)
+    world.write(first, b"next/media/film", Random(1).randbytes(500_000))
+    world.run(SECOND)
+    world.symlink(first, b"current", b"next")
+    world.run(SECOND)
+    world.delete(first, b"site")
+    at_rest(world)
+    first.slow, old = 2 * SECOND, third.disk.tree()[b"current"]
+    world.start(third)
+    assert world.run(60 * SECOND, lambda: third.disk.tree()[b"current"] != old or b"site/index" not in third.disk.files)
+    assert b"next/media/film" in contents(third)
+    at_rest(world)
+
+
+def test_a_restore_on_a_partial_host_brings_back_excluded_files() -> None:
+    world = world_of("", "media/", "", wall=1_700_000_000)
+    first, partial, _ = world.hosts
+    for number in range(150):
+        world.write(first, b"site/%d" % number, b"%d" % number)
+    at_rest(world)
+    before = contents(first)
+    world.submit(first, DecideRequest(1, "www", Verdict.APPROVE, 60))
+    world.delete(first, b"site")
+    at_rest(world)
+    world.submit(partial, DecideRequest(2, "www", Verdict.RESTORE))
+    at_rest(world)
+    assert contents(first) == before
+    assert partial.answers[2].ok and "this host excludes" in partial.answers[2].detail
+
+
+def test_a_local_change_is_not_undone_while_only_partial_hosts_could_replace_it() -> None:
+    world = world_of("", "media/")
+    receiver = world.add()
+    receiver.disk.direction = "receive"
+    world.start(receiver)
+    at_rest(world)
+    world.kill(world.hosts[0])
+    world.write(receiver, FILM, b"local")
+    world.run(15 * SECOND)
+    world.submit(receiver, UndoRequest(1, "www", b""))
+    world.run(SECOND)
+    assert contents(receiver)[FILM] == b"local" and not receiver.answers[1].ok
 
 
 @pytest.mark.parametrize("text", [b"\xff[\n\\\n!", b"*a" * 3000, b"*"], ids=["malformed", "long", "all"])

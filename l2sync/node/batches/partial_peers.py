@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from l2sync.cluster import Peer
 from l2sync.modtree import Entry, Kind, TreePath, as_written, child_path, covers, merge
-from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.opened_directory import opens
+from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replicas import lineage
-from l2sync.node.base.context import Context
+from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import as_directory, possible_openers
+from .closed_ancestors import as_directory
 from .incoming_batch import IncomingBatch
 from .pointer_filter import CATCHING_UP
 
@@ -36,13 +36,38 @@ def blind_replacements(ctx: Context, shared: SharedTree, entries: PackedEntries)
     return frozenset(one.path for one in files if _hides_content(shared, authors[one.host], one.path))
 
 
+def without_relayed_pointers(ctx: Context, batch: IncomingBatch, entries: PackedEntries) -> PackedEntries:
+    """Leave the pointers and deletions that a partial origin relays to their author, if that is online (decision 121).
+
+    They may follow changes that the origin excludes. What is left out is added to ``batch.put_off``.
+    """
+    shared, origin = batch.shared, ctx.cluster.cluster_state.sessions.get(batch.key[0])
+    if origin is None or shared.parts.is_covered_by(origin):
+        return entries
+    authors = {
+        lineage(state.replica)
+        for peer, state in ctx.sharing(shared)
+        if shared.parts.is_covered_by(peer)
+        and readiness(state) in (TreeReadiness.READY, TreeReadiness.SCANNING)
+        and not state.state & TreeFlag.RECEIVES
+    }
+    for entry in entries.unpacking_at(set(entries.deleted_paths())).exceptions if authors else ():
+        # A directory stays, since the batch's files may rely on its permissions.
+        if must_follow(entry) and entry.kind is not Kind.DIR and lineage(entry.dot[0]) in authors:
+            mine = shared.tree.get(entry.path)
+            if mine is None or mine.dot != entry.dot:  # else only the vector is new, which the author may never get
+                batch.put_off[entry.path] = CATCHING_UP
+    return entries.without(batch.put_off)
+
+
 def without_unverifiable_openings(
     ctx: Context, batch: IncomingBatch, entries: PackedEntries, now: int
 ) -> PackedEntries:
     """Put off the openings of directories that have content which the batch's origin excludes (decision 135).
 
-    The opener may have removed some of it first, which the origin can't tell. So the opening has to come from a node
-    that has the content, unless its opener excludes that too. What is left out is added to ``batch.put_off``.
+    The opener may have removed some of it first, which the origin can't tell. Or a user of the origin has moved the
+    directory away and made another, which takes no right to its content. So the opening has to come from a node that
+    has the content. What is left out is added to ``batch.put_off``.
     """
     shared, peer = batch.shared, ctx.cluster.cluster_state.sessions.get(batch.key[0])
     if peer is None or shared.parts.is_covered_by(peer):
@@ -51,13 +76,11 @@ def without_unverifiable_openings(
         mine = shared.tree.get(entry.path) if entry.kind in (Kind.DIR, Kind.TOMBSTONE) else None
         if mine is None or not _is_opened(shared, mine, entry) or not _hides_content(shared, peer, entry.path):
             continue
-        if _is_opened_blindly(ctx, shared, peer, mine, as_directory(entry)):
-            continue
         if opens(as_directory(entry), mine):  # it also keeps somebody out, on which its new content relies
             batch.put_off.update((path, CATCHING_UP) for path in entries.paths if covers(entry.path, path))
         reason = batch.put_off[entry.path] = (
             f"it is not opened to more users, because {peer.name} excludes some of its content; "
-            "start the host that opened it, or set owner and mode by hand"
+            "start the host that opened it if that is offline, or else set owner and mode by hand"
         )
         shared.path_failures.cannot_apply(entry.path, reason, b"", now)
     return entries.without(batch.put_off)
@@ -66,16 +89,6 @@ def without_unverifiable_openings(
 def _is_opened(shared: SharedTree, mine: Entry, theirs: Entry) -> bool:
     may_yield = shared.withholds(mine.path) or mine.path in shared.local_only.known
     return opens(mine, as_directory(theirs if may_yield else merge(as_written(mine), as_written(theirs)).winner))
-
-
-def _is_opened_blindly(ctx: Context, shared: SharedTree, origin: Peer, mine: Entry, theirs: Entry) -> bool:
-    """Whether a user has opened a directory on a node that excludes at least what the origin does."""
-    excluded_by = shared.parts.excluded_by
-    blind = {
-        lineage(state.replica) for one, state in ctx.sharing(shared) if excluded_by(one).includes(excluded_by(origin))
-    }
-    is_by_user = not shared.withholds(mine.path) and is_deliberate(mine, theirs)
-    return is_by_user and possible_openers(shared, mine, theirs) <= blind
 
 
 def _hides_content(shared: SharedTree, peer: Peer, directory: TreePath) -> bool:

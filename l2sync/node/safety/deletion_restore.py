@@ -231,7 +231,8 @@ class DeletionRestore(Component):
             return
         pending.told.paths = set(pending.told.missing(shared))
         pending.told.calm_since, pending.told.moved_at, pending.told.counted_at = None, 0, 0
-        if pending.told.paths and pending.sources:
+        # A partial node can't tell whether the paths that it excludes are back, so it asks all.
+        if (pending.told.paths or shared.setup.exclude) and pending.sources:
             self._ask(pending, *pending.sources.pop(0), now)
         else:
             self._answer(pending)
@@ -260,6 +261,8 @@ class DeletionRestore(Component):
         back = f"{pending.shared.name}: {pending.count - lost:,} of {pending.count:,} entries are back"
         detail = f"{back}; no node that is online {'may restore' if pending.notes else 'has'} the others: {names}"
         parts = [detail if lost else back, *dict.fromkeys(pending.notes)]
+        if pending.shared.setup.exclude:
+            parts.append("paths that this host excludes may not be counted: check them on a host that has them")
         self.ctx.emit(Answer(pending.request, not lost, "; ".join(parts)))
 
 

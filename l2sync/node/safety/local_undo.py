@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Entry, Kind, Observation, Target, TreePath, ancestors
 from l2sync.modtree.merge import has_replaced, merge
 from l2sync.node.api import Answer, Commit, Persist, Request, SetAside, UndoRequest
@@ -179,9 +180,11 @@ class LocalUndo(Component):
         changes = list(shared.local_only.changes(shared.tree, path))
         if not paths:
             return False, f"{shared.name} has no local changes at this path"
-        ready = (state for _, state in self.ctx.sharing(shared) if readiness(state) == TreeReadiness.READY)
-        if any(one.what != "added" for one in changes) and next(ready, None) is None:
-            return False, f"no other node that has {shared.name} is online: the old content cannot be fetched now"
+        ready = [peer for peer, state in self.ctx.sharing(shared) if readiness(state) == TreeReadiness.READY]
+        holders = shared.parts.by_holders(ready, (one.path for one in changes if one.what != "added"))
+        if unavailable := holders.get(frozenset()):
+            what = display_path(unavailable[0]) if ready else shared.name
+            return False, f"no other node that has {what} is online: the old content cannot be fetched now"
         let_go(self.ctx, shared, paths, set(), now)
         self.ctx.notify("local_undone", "warning", tree=shared.name, count=len(changes))
         count = "one local change is" if len(changes) == 1 else f"{len(changes)} local changes are"
