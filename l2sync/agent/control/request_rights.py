@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import msgspec
+from msgspec.structs import replace
+
 from l2sync.process.rights import Rights
-from l2sync.schema.requests import Query, Reply, failure
+from l2sync.schema.requests import Query, Reply, failure, success
+from l2sync.schema.status import Status
 
 _ALLOWED = {
     Rights.BASIC: "status flush",
@@ -24,3 +28,11 @@ def rights_refusal(query: Query, rights: Rights) -> Reply | None:
         return None
     has, needs = rights.name.lower(), needed.name.lower()
     return failure("forbidden", f"a workload with the rights {has} may not do this: declare it with --rights {needs}")
+
+
+def status_for(reply: Reply, rights: Rights) -> Reply:
+    """The reply to a status request as these rights may see it. Pending files would tell as much as the change log."""
+    if rights >= Rights.READ or not reply.ok:
+        return reply
+    status = msgspec.json.decode(reply.data, type=Status)
+    return success(replace(status, trees=tuple(replace(tree, pending_files=()) for tree in status.trees)))

@@ -48,7 +48,7 @@ from l2sync.schema.requests import (
 )
 
 from .path_names import Refusal
-from .request_rights import rights_refusal
+from .request_rights import rights_refusal, status_for
 from .service import ControlService
 
 _LONG_LINES = 2
@@ -331,7 +331,9 @@ class _Conversation:
         if isinstance(query, StatusQuery):
             service = self._server.control_service
             reply = None if service is None else await self._server.ask(service, query, [])
-            return reply or failure("starting" if self._server.soon else "waiting", self._server.why)
+            if reply is not None:
+                return status_for(reply, self._rights)
+            return failure("starting" if self._server.soon else "waiting", self._server.why)
         if isinstance(query, HooksQuery) and not self._is_root:
             return failure("refused", "only root can tell what the hooks do")
         with trio.CancelScope() as self._busy:

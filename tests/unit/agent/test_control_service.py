@@ -10,11 +10,14 @@ from typing import Any
 
 import pytest
 import trio
+from msgspec.structs import replace
 
+from l2sync.agent.control.request_rights import status_for
 from l2sync.cli.base.connection import named
 from l2sync.client.errors import RequestFailed
 from l2sync.modtree import Entry, Kind, TreePath
 from l2sync.node import api
+from l2sync.process.rights import Rights
 from l2sync.schema.requests import (
     ChangesTold,
     ConflictCopy,
@@ -30,8 +33,9 @@ from l2sync.schema.requests import (
     StatusQuery,
     VersionsQuery,
     WhyQuery,
+    success,
 )
-from l2sync.schema.status import TreeInfo
+from l2sync.schema.status import PendingFileInfo, TreeInfo
 
 from .control_bench import agent, grant
 from .fakes import until
@@ -199,3 +203,10 @@ async def test_a_look_that_never_ends_holds_up_its_client_only(tmp_path: Path, m
             assert await trio.to_thread.run_sync(lambda: 1) == 1, "threads are left for others"
         finally:
             goes_on.set()
+
+
+async def test_only_who_may_read_the_log_sees_pending_files(tmp_path: Path):
+    async with agent(tmp_path) as d:
+        tree = TreeInfo("t", pending_files=(PendingFileInfo("private/name"),))
+        reply = success(replace(d.control_service.status(), trees=(tree,)))
+    assert [one for one in Rights if b"private" not in bytes(status_for(reply, one).data)] == [Rights.BASIC]
