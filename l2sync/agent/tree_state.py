@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import os
 import shutil
+import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path
 
 from l2sync.store import Paused, index_place
+from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.index.database_format import read_only
 from l2sync.store.index.owner_switch import open_index
-from l2sync.store.root.marker import MARKER
+from l2sync.store.root.marker import MARKER, read_mark
 from l2sync.store.root.privileges import record_unprivileged, was_unprivileged
 from l2sync.store.root.root_guard import RootGuard
 
@@ -26,6 +29,19 @@ _SUFFIXES = ("join", "atwork", "final", "locked")
 def has_marker(root: str) -> bool:
     """Whether an agent has synced this directory."""
     return os.path.lexists(os.path.join(os.fsencode(root), MARKER))
+
+
+def is_root_of(config: Config, tree: str, root: str) -> bool:
+    """Whether a directory has the marker of a tree's index, as after a move. Writes nothing. Raises OSError."""
+    if not has_marker(root):
+        return False
+    with closing(Beneath(Path(root))) as beneath:
+        mark = (read_mark(beneath.home) or b"").partition(b" ")[0].decode(errors="replace")
+    for index in filter(Path.exists, _indexes(config, tree)):
+        with suppress(sqlite3.Error), read_only(index) as database:
+            if database.execute("SELECT 1 FROM meta WHERE key = 'marker' AND value = ?", (mark,)).fetchone():
+                return True
+    return False
 
 
 def index_files(config: Config, tree: str) -> list[Path]:

@@ -31,10 +31,8 @@ token add alice --role read --config {files}/gate.toml
 token remove alice --if-exists --config {files}/gate.toml
 quorum start
 quorum add web1
-setting set colour blue
-setting set empty ''
 setting set l2sync/max_rate '200 Mbit/s'
-setting unset colour
+setting unset l2sync/max_rate
 queue names jobs 7
 queue names jobs --delete
 workload add shop --tree www --memory 1G --health-check true --no-wait -- serve --port 80
@@ -81,6 +79,11 @@ def test_each_line_changes_something_once(cluster: Make, place: Path, monkeypatc
         assert not changes(first, line) and state() == before, line
     other_command = on_host(first, "workload add unit --engine systemd -- other")
     assert other_command.returncode == 1 and "differs in: command;" in other_command.stderr
+
+    # A program's setting is data: a heartbeat writes the same value, and its watchers wait for the version
+    assert len({on_host(first, "setting set heartbeat up --json").stdout for _ in range(2)}) == 2
+    for line in ("set heartbeat up", "unset heartbeat", "unset heartbeat"):
+        assert on_host(first, f"setting {line}").stdout == ""
 
 
 def join_line(inviter: Agent, new: Agent) -> str:
@@ -144,3 +147,27 @@ def test_a_line_is_corrected_until_the_host_has_met_another(cluster: Make) -> No
         if is_running:
             first.end()
     assert first.config.read_bytes() == before
+
+
+def test_a_path_that_is_corrected_back_is_synced_and_a_moved_one_keeps_its_index(cluster: Make) -> None:
+    made = cluster(2)
+    first, other = made.agents
+    (wrong := first.place / "wrong").mkdir()
+    for file in (other.tree / "notes", wrong / "notes", first.tree / "index.html"):
+        file.write_text(str(file))
+    moved = first.place / "moved"
+    index = Path(load_config(first.config).node.state_dir, "trees/www.db")
+    for path in (first.tree, wrong, moved, first.tree):
+        if first.process is not None:
+            first.end()
+            if path == moved:
+                wrong.rename(moved)
+            inode = index.stat().st_ino
+            assert changes(first, f"init --config {first.config} --tree www={path}")
+            assert (index.exists() and index.stat().st_ino == inode) == (path == moved)
+        first.start()
+        made.settle()
+    other.start()
+    made.flush()
+    for agent in made.agents:
+        assert sorted(file.name for file in agent.tree.iterdir()) == [".l2sync", "index.html", "notes"]

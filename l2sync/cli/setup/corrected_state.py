@@ -1,20 +1,23 @@
-"""Adapts the state directory of a host that has met nobody to corrected names and paths. It deletes nothing."""
+"""Adapts the state directory of a host that has met nobody to corrected names and paths."""
 
 from __future__ import annotations
 
 import itertools
 import os
+import sqlite3
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.file import Config
+from l2sync.agent.config.file import Config, TreeSection
 from l2sync.agent.host.instance_lock import only_agent
 from l2sync.agent.host.join_marks import is_joining, join_file, mark_invited
 from l2sync.agent.host.node_ids import NODES
-from l2sync.agent.tree_state import has_marker, index_files
+from l2sync.agent.preview import has_index
+from l2sync.agent.tree_state import has_marker, index_files, is_root_of, reset_state
 from l2sync.cli.base.exit_codes import Code, Failure
+from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import systemctl
 
 from .corrections import has_met_others
@@ -32,6 +35,7 @@ def corrected_state(old: Config, new: Config, stop_service: bool) -> Iterator[No
         try:
             renamed = {one.name: to.name for one, to in zip(old.trees, new.trees, strict=True) if one.name != to.name}
             joining = [name for former, name in renamed.items() if is_joining(file, state_dir, former)]
+            indexed = [tree for tree in new.trees if tree.name not in renamed.values() and has_index(old, tree)]
             if moves := [move for move in _moves(old, new) if move[0].exists()]:
                 with only_agent(state_dir, old.file):
                     if has_met_others(old):
@@ -46,6 +50,18 @@ def corrected_state(old: Config, new: Config, stop_service: bool) -> Iterator[No
             raise Failure(f"{error.filename}: {error.strerror}") from None
         yield
         undo.pop_all()
+    for tree in indexed:
+        if has_marker(tree.path) and not has_index(new, tree):
+            _adopt_used_root(new, tree)
+
+
+def _adopt_used_root(config: Config, tree: TreeSection) -> None:
+    """Have a root with an earlier marker join like a new one. It would count as one that has lost its state."""
+    try:
+        with only_agent(Path(config.node.state_dir), config.file):
+            reset_state(config, tree)
+    except (ConfigError, OSError, sqlite3.Error) as error:
+        say(f"warning: the files in {tree.path} may wait for l2sync approve {tree.name}: {error}", err=True)
 
 
 def _moves(old: Config, new: Config) -> Iterator[tuple[Path, Path]]:
@@ -56,7 +72,7 @@ def _moves(old: Config, new: Config) -> Iterator[tuple[Path, Path]]:
         if before.name != after.name:
             yield from map(_aside, [*index_files(old, after.name), state_dir / join_file(after.name).name])
             yield from zip(index_files(old, before.name), index_files(old, after.name), strict=True)
-        elif before.path != after.path and not has_marker(after.path):
+        elif before.path != after.path and not is_root_of(old, before.name, after.path):
             # Unless the directory was moved, the index would take the new root for a disk that is not mounted.
             yield from map(_aside, index_files(old, before.name))
 
