@@ -310,7 +310,8 @@ class WorkloadInstance:
             return Step.WAIT
         if run.token != self._token or run.ended_at:
             return self._release()
-        hosts = {inputs.host, *(inputs.equal if self._flushed else ())}
+        # If this host has become partial during the run, a flush says nothing of its writes to excluded paths.
+        hosts = {inputs.host, *(inputs.equal if self._flushed and inputs.host not in inputs.partial else ())}
         held = covering(inputs, run.tree, self._since)
         # This host may be shut down next, so the others must have stored the position before the lock is released.
         if (

@@ -9,12 +9,14 @@ from dataclasses import replace
 from enum import Enum
 
 import pytest
+from msgspec.structs import replace as change
 
 from l2sync.base.transitions import observed
-from l2sync.schema.workloads import Workload
-from l2sync.workloads.instance import PHASES, Step, WorkloadInstance
+from l2sync.schema.workloads import Run, Workload
+from l2sync.workloads.instance import PHASES, Phase, Step, WorkloadInstance
 from l2sync.workloads.placement import PlacementInput
 
+from .test_placement import HERE, SHOP
 from .worlds import SECOND, TICK, Host, World
 
 
@@ -220,3 +222,24 @@ def test_a_host_that_was_away_does_not_start_it_from_its_old_tree() -> None:
     world.order(host="web0", forced=True)
     pass_time(world, 20)
     assert world.runs_on() == "web0"
+
+
+@pytest.mark.parametrize(("partial", "replicas"), [((), ("web0", "web1")), (("web0",), ("web0",))])
+def test_a_host_that_became_partial_during_a_run_names_no_other_replica(partial, replicas) -> None:
+    instance = WorkloadInstance()
+    instance.phase = Phase.REQUESTING
+    instance.requested(7, 0)
+    instance.started(0)
+    inputs = replace(
+        HERE,
+        host="web0",
+        declared=change(SHOP, wanted="stopped"),
+        run=Run(host="web0", token=7, tree="www"),
+        equal=frozenset({"web1"}),
+        partial=frozenset(partial),
+    )
+    assert instance.next_step(inputs, 0, 1.0) is Step.END
+    instance.ended(0, "")
+    instance.settled(True, 0)
+    assert instance.next_step(inputs, 0, 1.0) is Step.RECORD
+    assert instance.record.replicas == replicas
