@@ -49,8 +49,11 @@ def lacks_closing(directory: Entry, later: Entry) -> bool:
     return any(directory.version.counter(replica) < counter for replica, counter in _closings(later.version))
 
 
-def with_generation(new: Entry, old: Entry | None) -> Entry:
-    """A write over ``old``, in the next generation if it gives a directory other attributes."""
+def with_generation(new: Entry, old: Entry | None, is_partial: bool = False) -> Entry:
+    """A write over ``old``, in the next generation if it gives a directory other attributes.
+
+    ``is_partial``: the writer excludes paths. Its user may not know all the content, so no opening `is_deliberate`.
+    """
     if new.kind is not Kind.DIR or (old is not None and old.kind is Kind.DIR and _attributes(new) == _attributes(old)):
         return new
     version = new.version
@@ -60,7 +63,8 @@ def with_generation(new: Entry, old: Entry | None) -> Entry:
             count = max(count, new.dot[1])  # a full vector drops its lowest counters
         version = version.advance(_GENERATION, count)
         is_reopened = old.kind not in (Kind.DIR, Kind.TOMBSTONE) and has_closing(old) and not is_closed(new)
-        if is_reopened or opens(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new):
+        is_opened = opens(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new)
+        if (is_reopened or is_opened) and not is_partial:
             ended = ((replica, min(counter + 1, MOST_COUNT)) for replica, counter in _closings(version))
             version = version.join(VersionVector((*ended, (_OPENED, count))))
     if is_closed(new):

@@ -316,3 +316,39 @@ def test_a_partial_host_names_an_agent_that_is_too_old() -> None:
     old.node.ctx.features = ALL_FEATURES ^ PARTIAL_TREES
     world.run(10 * SECOND)
     assert "upgrade l2sync on web0" in " ".join(partial.node.status(world.now).reasons)
+
+
+@pytest.mark.parametrize("pause", [0, SECOND], ids=["one scan", "two scans"])
+@pytest.mark.parametrize("way", ["pattern removed", "relayed by a new host"])
+def test_a_refused_opening_shows_no_excluded_file_later(pause: int, way: str) -> None:
+    world = world_of("", "media/")
+    whole, partial = world.hosts
+    world.touch(whole, whole.disk.chmod(b"site", 0o700))
+    at_rest(world)
+    world.rename(partial, b"site", b"old")
+    world.run(pause)
+    world.touch(partial, partial.disk.mkdir(b"site", world.now))
+    world.run(10 * SECOND)
+    world.kill(stopped := partial if way == "pattern removed" else whole)
+    if stopped is partial:
+        partial.disk.exclude = ExcludeRules([])
+    else:
+        world.start(world.add())
+    world.run(15 * SECOND)
+    world.start(stopped)
+    world.run(30 * SECOND)
+    assert FILM in contents(whole)
+    for files in (host.disk.files for host in world.hosts):
+        assert FILM not in files or not all(files[path].mode & 0o077 for path in (b"site", b"site/media", FILM))
+
+
+def test_a_partial_host_opens_a_directory_of_which_it_excludes_nothing() -> None:
+    world = world_of("", "media/")
+    whole, partial = world.hosts
+    for mode in (0o700, 0o755):
+        world.touch(partial, partial.disk.chmod(b"logs", mode))
+        at_rest(world)
+    world.write(whole, b"logs/new", b"new")
+    at_rest(world)
+    for host in world.hosts:
+        assert [host.disk.files[path].mode for path in (b"logs", b"logs/today", b"logs/new")] == [0o755, 0o644, 0o644]

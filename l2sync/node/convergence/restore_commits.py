@@ -77,9 +77,9 @@ class RestoreCommits(Component):
         for path, wanted, old, is_pointer in writes:
             seen = wanted or Observation(path=path, kind=Kind.TOMBSTONE, size=wall)
             entry = to_entry(seen, old, *counter.next_dot(path, old, is_pointer), self.ctx.name)
-            items.append(
-                entry if is_pointer and entry.kind is not Kind.DIR else pack_entry(with_generation(entry, old))
-            )
+            if entry.kind is Kind.DIR:
+                entry = with_generation(entry, old, bool(shared.setup.exclude))
+            items.append(entry if is_pointer else pack_entry(entry))
         counter.end_scan()
         return PackedEntries.of(items)
 

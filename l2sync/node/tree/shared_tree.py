@@ -374,7 +374,7 @@ class SharedTree:
         if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
             entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
         if entry.kind is Kind.DIR:
-            entry = with_generation(entry, old)
+            entry = with_generation(entry, old, bool(self.setup.exclude))
         if old is not None:
             self.delta_bases.note(old)
         self._written(entry)
