@@ -8,6 +8,7 @@ from textwrap import shorten
 
 from l2sync import frames as fr
 from l2sync.frames import NOID, STREAMED, Header, Keyring, Kind, Reassembler
+from l2sync.frames.updtree import Backlog, TreeSize
 from l2sync.modtree import unpack_entry
 from l2sync.node.api import Answer, Committed, Notify, Persist, Send, SendRun
 from tests.rig.world import MS, Host, World
@@ -16,6 +17,8 @@ UPKEEP = frozenset({Kind.PING, Kind.ACK, Kind.ROLL, Kind.PROBE, Kind.PROBED, Kin
 """Kinds of frames that say that all is well; a script sees them when it asks for them."""
 _KNOWN_FROM_DISK = frozenset({"batch_committed"})
 """Events that say what the disk's lines have said."""
+_PROGRESS = "progress"
+"""Stands for a report for the status. It is upkeep, like a ping."""
 _AGAIN = " (again)"
 _MOST_NAMED = 3
 _MOST_TEXT = 120
@@ -77,6 +80,8 @@ class Narrator:
             return
         body = self._keyring.open(header, frame)
         text = self._of_stream(header, body) if header.kind in STREAMED else _said(header, body)
+        if text.startswith(_PROGRESS) and Kind.PING in self.hidden:
+            return
         kind = Kind(header.kind).name.lower()
         if lost:
             text = f"{text.removesuffix(_AGAIN)} IS LOST"
@@ -137,6 +142,8 @@ def _of_tree(batch: int, payload: fr.Payload) -> str:
             return f"compared: {outcome.name.lower()}"
         case fr.Waiting(paths=paths):
             return f"waits for the writers of {_named(paths)}"
+        case Backlog() | TreeSize():
+            return _PROGRESS
         case fr.Ask(items=items):
             return f"asks for {_named(path for path, _ in items)}"
     return f"digests of {_named(piece.path for piece in payload.pieces)}"

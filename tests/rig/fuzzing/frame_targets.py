@@ -13,6 +13,7 @@ from l2sync.frames import (
     NOID,
     STREAMED,
     UNICAST,
+    Entries,
     Keyring,
     Kind,
     Reassembler,
@@ -58,7 +59,7 @@ def parser(data: bytes) -> None:
         assert message.pack() == body, "what parses packs to the same bytes"
         if isinstance(message, Updtree):
             payload = unpack_updtree(message)
-            for packed in getattr(payload, "entries", ()):
+            for packed in payload.entries if isinstance(payload, Entries) else ():
                 unpack_entry(packed)
     except (RemoteError, MalformedEntry, InvalidPath):
         return

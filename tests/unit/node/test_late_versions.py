@@ -46,6 +46,7 @@ class Node:
             emit=lambda effect: self._disk.append(effect) if isinstance(effect, Commit) else None,
             notify=lambda *_, **__: None,
             name_of=str,
+            sharing=lambda shared: (),
             day=lambda now: None,
         )
         nothing = SimpleNamespace(**dict.fromkeys(("prepare", "discard", "forget"), lambda *_: None))

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from l2sync.compat.aizumi import broker
-from l2sync.gate.api.operations import cluster, events, locks, quorum, trees
+from l2sync.gate.api.operations import browse, cluster, events, history, locks, quorum, trees
 from l2sync.gate.api.operations import queues as operations
 from l2sync.gate.api.operations.places import Place
 from l2sync.node import api
@@ -30,12 +30,11 @@ def flat(kind: Any) -> set[type]:
 
 
 def test_every_request_to_the_agent_has_an_operation() -> None:
-    """But for what only `l2sync gate` and `l2sync hooks` ask or tell, the end of a lock, and a whole backup."""
-    asked = {name for part in (broker, cluster, events, locks, operations, quorum, trees) for name in vars(part)} | {
-        "StatusQuery"
-    }
+    """But for what only `l2sync gate`, `hooks` and `tree` ask or tell, the end of a lock, and a whole backup."""
+    parts = broker, browse, cluster, events, history, locks, operations, quorum, trees
+    asked = {name for part in parts for name in vars(part)} | {"StatusQuery"}
     others = {UnlockQuery, HooksQuery, BridgeQuery, TellSegmentsQuery, LocksQuery}
-    without = {"QuorumRestoreQuery", "LagQuery", "TreeHostsQuery"}
+    without = {"QuorumRestoreQuery", "LagQuery", "TreeHostsQuery", "TreesQuery", "ConfigFileQuery"}
     assert {one.__name__ for one in flat(Query) - flat(GateQuery) - others} <= asked | without
 
 
