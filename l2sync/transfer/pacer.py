@@ -30,6 +30,9 @@ _STARTUP_GAIN = 3
 _MIN_SAMPLE = 64 << 10
 """Fewer bytes tell nothing of a delivery rate."""
 _GIGABIT, _MAX_WINDOW_GROWTH = 125_000_000, 3
+_MAX_QUEUE_TIME = SECOND
+"""The rate falls while data for longer (ns) is on its way to all receivers. The deep queue of a slow link drops
+nothing, but delays acks until peers seem dead."""
 _NEAR = 10 * MS
 """A shorter round trip (ns) is mostly the time that the receiver takes to answer. Meanwhile frames fill its buffer."""
 _PROBE_AFTER = 500 * MS
@@ -308,14 +311,19 @@ class Pacer:
             return
         self._losses.append(self._round_loss)
         usual = min(self._losses)
+        slower = max(0.95 * self._round_delivered / max(1 - usual, 0.1), self.settings.least_rate)
         if self._round_loss > usual + self.settings.loss_margin and not self._blame(self._round_worst, now):
-            slower = max(0.95 * self._round_delivered / max(1 - usual, 0.1), self.settings.least_rate)
             self.rate = min(slower, self.settings.most_rate)
             self.starting = False
             self.cuts += 1
+        elif self._least_in_flight() > self.rate * _MAX_QUEUE_TIME / SECOND:
+            self.rate = min(self.rate, slower)
         elif self.sent_bytes - self._round_sent > 0.7 * self.rate * (now - self._round_at) / SECOND:
             self.rate = min(self.rate * (2.0 if self.starting else 1.06), self.settings.most_rate)
         self._round_at, self._round_loss, self._round_sent = now, 0.0, self.sent_bytes
+
+    def _least_in_flight(self) -> int:
+        return self.sent_bytes - max(map(self._reached, self._receivers.values()), default=self.sent_bytes)
 
     def budget(self, now: int, urgent: bool = False) -> int:
         """The number of bytes that may be sent now. ``urgent``: they are so few that the window needn't be open."""

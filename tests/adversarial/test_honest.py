@@ -14,8 +14,9 @@ from .worlds import content, node
 
 @pytest.mark.deep
 @pytest.mark.slow
-def test_a_batch_that_takes_minutes_on_a_slow_segment_keeps_its_lock_and_accuses_nobody() -> None:
-    world = World(3, seed=5, rules=Rules(rate=1_000_000))
+@pytest.mark.parametrize("seed", [5, 6, 7])
+def test_a_batch_that_takes_minutes_on_a_slow_segment_keeps_its_lock_and_accuses_nobody(seed: int) -> None:
+    world = World(3, seed=seed, rules=Rules(rate=1_000_000))
     world.start()
     assert world.run(10 * SECOND, world.joined)
     data = Random(1).randbytes(5 << 20)
