@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from l2sync.agent.node_runtime import CHANGES_S
 from l2sync.base.wakeups import Wake
 from tests.rig.agents import Agent, Cluster, wait
 
@@ -60,7 +61,7 @@ def test_it_tells_what_then_happens_and_changes_nothing_on_any_host(cluster: Mak
 
     def at_rest() -> bool:
         earlier = snapshot()
-        time.sleep(Wake.HOUSEKEEPING.delay_s)  # the longest that an agent defers work
+        time.sleep(CHANGES_S + Wake.HOUSEKEEPING.delay_s)  # the longest that an agent defers work
         return snapshot() == earlier
 
     assert wait(at_rest)
