@@ -20,11 +20,13 @@ def is_overtaken(mine: Entry | None, theirs: Entry, above: Iterable[tuple[Entry,
         return False
     if not theirs.mode & NOT_OWNER and theirs.uid == mine.uid:
         return False
+    writer = lineage(theirs.dot[0])
+    # A joining host sends its directories without versions. What it relays may be older than any opening.
+    is_relayed = lineage(sender) != writer
     later = {
         replica
         for closed, opened in above
         for replica, counter in writes(opened.version)
-        if closed.version.dots and counter > closed.version.counter(replica)
+        if (closed.version.dots or is_relayed) and counter > closed.version.counter(replica)
     }
-    writer = lineage(theirs.dot[0])
-    return sender in later if lineage(sender) == writer else writer in map(lineage, later)
+    return writer in map(lineage, later) if is_relayed else sender in later

@@ -148,6 +148,11 @@ def test_a_batch_that_an_opening_has_overtaken_restricts_no_file_of_the_opener(w
     single_writer(world, 780589325)
 
 
+@pytest.mark.deep
+def test_a_chgrp_that_a_joining_host_relays_over_a_restricted_file_keeps_its_rights(world: SiteWorld) -> None:
+    single_writer(world, 1048000022)
+
+
 def single_writer(world: SiteWorld, seed: int) -> None:
     rng = Random(seed)
     world.start(origin := world.add_site(LIVE, WEB))
