@@ -27,7 +27,7 @@ from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.base.display_path import display_path
 from l2sync.base.error_text import reason_of
-from l2sync.modtree import ROOT, Kind, TreePath, covers, directories_above, original_path, parent
+from l2sync.modtree import ROOT, Kind, TreePath, directories_above, original_path, parent
 from l2sync.node.api.requests import IssueRestoreRequest
 from l2sync.node.convergence.restore_commits import obstacle
 from l2sync.node.tree.shared_tree import SharedTree
@@ -170,11 +170,7 @@ class HistoryRequests:
             past = await cluster.past(path, None, (entry.host, cluster.own_name))
         except CallFailed:
             return None
-        current = self._driver.node.trees[tree].tree.get
-        for one in [one for one in past.images if covers(path, one)]:
-            if (now := current(one)) is not None and not (now.deleted or now.lingers):
-                del past.images[one]  # it was made since
-        restore = partial(self._restore, tree, path, cluster, past)
+        restore = partial(self._restore, tree, path, cluster, past, only_missing=True)
         if only_whole and any(step.error for step in (await restore(True)).steps):
             return None
         return self._restored(await self._detached(restore))
@@ -220,12 +216,19 @@ class HistoryRequests:
         return self._cluster(tree)
 
     async def _restore(
-        self, tree: str, path: TreePath, cluster: ClusterHistory, past: Past, dry_run: bool = False, expected: str = ""
+        self,
+        tree: str,
+        path: TreePath,
+        cluster: ClusterHistory,
+        past: Past,
+        dry_run: bool = False,
+        expected: str = "",
+        only_missing: bool = False,
     ) -> RestorePlan:
         executor, started = self._driver.tree_executors[tree], 0
         mark = partial(executor.store.index.undo_log.mark, RowKind.BOUNDARY)
         try:
-            plan = await self._plan(tree, path, past)
+            plan = await self._plan(tree, path, past, only_missing)
             restore, digest = Restore(self._driver, tree, cluster, plan, self._numbers), ""
             if dry_run or expected:
                 await restore.locate()
@@ -248,7 +251,7 @@ class HistoryRequests:
             warnings.append(f"excluded paths stay as they are, because {_PARTIAL}")
         return RestorePlan(tree, path, past.at_ms / 1000, digest, steps, tuple(warnings), not dry_run, started / 1000)
 
-    async def _plan(self, tree: str, path: TreePath, past: Past) -> Plan:
+    async def _plan(self, tree: str, path: TreePath, past: Past, only_missing: bool) -> Plan:
         executor = self._driver.tree_executors[tree]
         store, absent = executor.store, absent_hosts(self._status(), tree)
         doubted = min((host for host, at in absent.items() if at + HEARD_MARGIN_S >= past.at_ms / 1000), default=None)
@@ -259,7 +262,7 @@ class HistoryRequests:
             rows = store.index.rows({path, *past.images, *directories_above(past.images)})
             return {one: row.packed for one, row in rows.items()}
 
-        plan = await trio.to_thread.run_sync(Plan, path, past, await executor.worker.run(read), doubted)
+        plan = await trio.to_thread.run_sync(Plan, path, past, await executor.worker.run(read), doubted, only_missing)
         wanted = [step.wanted for step in plan.pending() if step.wanted is not None]
         refused = await executor.worker.run(partial(store.history.refused, wanted))
         if exclude := store.ignore_rules.exclude:

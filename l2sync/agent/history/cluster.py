@@ -14,10 +14,20 @@ from msgspec.structs import replace
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.base.display_path import display_path
-from l2sync.modtree import InvalidPath, TreePath, ancestors, chunk_hash, covers, expand, tree_path, unpack_entry
+from l2sync.modtree import (
+    InvalidPath,
+    TreePath,
+    ancestors,
+    chunk_hash,
+    covers,
+    directories_above,
+    expand,
+    tree_path,
+    unpack_entry,
+)
 from l2sync.schema.requests import KeptVersion
 from l2sync.store.history.kept_content import WantedChunk
-from l2sync.store.index.undo_log import ABSENT, UNKNOWN
+from l2sync.store.index.undo_log import ABSENT, UNKNOWN, existed
 
 from .calls import MAX_PAGE_SIZE, TIMEOUT_S, ChunksCall, PastCall, PastPage, UnindexedCall, VersionsCall, VersionsPage
 from .local import LocalHistory
@@ -65,8 +75,11 @@ class ClusterHistory:
             raise CallFailed("; ".join(reasons))
         best, own = max(found, key=lambda one: one.presence), found[0]
         if own is not best and own.host == self.own_name:  # the other host learned of these only later
-            best.images = {path: image for path, image in best.images.items() if path not in own.unshared}
-            best.images |= {path: image for path, image in own.images.items() if path in own.unshared}
+            theirs = {path: image for path, image in best.images.items() if path not in own.unshared}
+            ours = {path: image for path, image in own.images.items() if path in own.unshared}
+            above = directories_above(path for path, image in theirs.items() if existed(image)) & best.images.keys()
+            known = {path: own.images[path] for path in directories_above(ours)}
+            best.images = known | theirs | ours | {path: best.images[path] for path in above}
         return best
 
     async def why_closed(self, directory: TreePath, since_ms: int) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Callable
-from contextlib import closing
 from functools import partial
 from itertools import islice
 from typing import TypeVar
@@ -17,7 +16,7 @@ from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.base.error_text import reason_of
-from l2sync.modtree import InvalidPath, Kind, TreePath, tree_path
+from l2sync.modtree import InvalidPath, Kind, TreePath, directories_above, tree_path
 from l2sync.modtree.chunk_lengths import MOST_CHUNK
 from l2sync.modtree.codec import KIND_AT
 from l2sync.schema.history import Deployment
@@ -64,8 +63,8 @@ class LocalHistory:
         log = await self._log_of(self._driver.tree_executors[tree])
 
         def read() -> list[Deployment]:
-            with closing(log.rows()) as rows:
-                return list(islice(deployments(rows, tree, top, since * 1000), limit))
+            with log.snapshot() as snapshot:
+                return list(islice(deployments(snapshot.rows(), tree, top, since * 1000), limit))
 
         return await self._in_thread(read)
 
@@ -82,11 +81,14 @@ class LocalHistory:
 
         def read() -> Past:
             path = tree_path(call.path)
-            with closing(log.rows()) as rows:
-                if (at_ms := last_loss(rows, path) if call.at_ms is None else call.at_ms) is None:
+            with log.snapshot() as snapshot:
+                if (at_ms := last_loss(snapshot.rows(), path) if call.at_ms is None else call.at_ms) is None:
                     raise CallFailed("its history has no earlier state of this path")
-            with closing(log.rows()) as rows:
-                return past_of(rows, path, at_ms)
+                past = past_of(snapshot.rows(), path, at_ms)
+                # What protected the paths must come from the same moment: a user may open a directory right after it.
+                unchanged = directories_above(past.images) - past.images.keys()
+                past.images |= {one: snapshot.image(one) for one in sorted(unchanged)}
+            return past
 
         return await self._in_thread(read)
 

@@ -30,6 +30,7 @@ _GONE = (After.DELETED, After.MOVED_AWAY)
 class Past(msgspec.Struct):
     """The before-images of the paths that have changed since ``at_ms``: at, below and above one path.
 
+    A plan needs those of all directories above them, too.
     ``remade``: the directories that were deleted since. ``presence``: that of ``host`` at the time.
     ``unshared``: the paths that it had changed while it was `ALONE`. ``is_close``: changes came just before the time.
     """

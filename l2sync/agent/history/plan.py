@@ -112,27 +112,30 @@ class Plan:
     """The steps that make ``top`` what it was.
 
     ``rows``: the index's entries at the paths of ``past``, and above them. ``absent``: a host that may have made a
-    deleted directory again, unknown to this one.
+    deleted directory again, unknown to this one. ``only_missing``: all that exists now stays as it is.
     """
 
-    def __init__(self, top: TreePath, past: Past, rows: Mapping[TreePath, bytes], absent: str | None) -> None:
+    def __init__(
+        self, top: TreePath, past: Past, rows: Mapping[TreePath, bytes], absent: str | None, only_missing: bool
+    ) -> None:
         self.past, self._absent = past, absent
         self._now = {path: entry_of(packed) for path, packed in rows.items()}
-        self._then: dict[TreePath, Entry | None] = dict(self._now)
+        self._then: dict[TreePath, Entry | None] = {}
         for path, image in past.images.items():
             if image != UNKNOWN:
                 entry = entry_of(image) if existed(image) else None
                 self._then[path] = replace(entry, size=0) if entry is not None and entry.lingers else entry
-        self.steps = {step.path: step for step in sorted(self._steps(top), key=_order)}
+        self.steps = {step.path: step for step in sorted(self._steps(top, only_missing), key=_order)}
         if all(step.is_minor for step in self.steps.values()):
             self.steps = {}
         self._check_directories()
 
-    def _steps(self, top: TreePath) -> Iterator[Step]:
+    def _steps(self, top: TreePath, only_missing: bool) -> Iterator[Step]:
         is_wanted = (entry := self._then.get(top)) is not None and not entry.deleted
         for path, image in self.past.images.items():
             old = self._now.get(path)
-            if not covers(top, path) and not (is_wanted and (old is None or old.deleted or old.lingers)):
+            is_missing = old is None or old.deleted or old.lingers
+            if (only_missing or not covers(top, path)) and not (is_wanted and is_missing):
                 continue
             if image == UNKNOWN:
                 error = "it changes too often for its state at that time to be known: see l2sync versions"

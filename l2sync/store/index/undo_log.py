@@ -6,9 +6,11 @@ advanced without it, and it begins anew.
 
 from __future__ import annotations
 
+import sqlite3
 import time
 from collections import Counter
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator
+from contextlib import contextmanager
 from enum import IntEnum
 from itertools import compress
 from typing import NamedTuple
@@ -126,6 +128,23 @@ def _now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
+class Snapshot:
+    """The log and the entries of an index at one moment. Methods raise sqlite3.Error."""
+
+    def __init__(self, connection: sqlite3.Connection) -> None:
+        self._connection = connection
+
+    def rows(self) -> Iterator[LogRow]:
+        """The rows, newest first."""
+        query = "SELECT number, at_ms, kind, record FROM undo_log ORDER BY number DESC"
+        return map(LogRow._make, self._connection.execute(query))
+
+    def image(self, path: TreePath) -> bytes:
+        """The entry that a path has, in the form of a before-image."""
+        row = self._connection.execute("SELECT packed FROM entry WHERE path=?", (path,)).fetchone()
+        return ABSENT if row is None else bytes(row[0])
+
+
 class UndoLog:
     """The undo log of one index. The thread that uses the index calls its methods. They raise sqlite3.Error.
 
@@ -215,15 +234,16 @@ class UndoLog:
         self._size = self._database.execute(query, (_ROW_SIZE,)).fetchone()[0]
 
     def prepare_reading(self) -> None:
-        """This precedes `rows`."""
+        """This precedes `snapshot`."""
         if not self._is_checked:
             self.mark(RowKind.BOUNDARY)
 
-    def rows(self) -> Generator[LogRow, None, None]:
-        """The rows, newest first. Any thread: it reads a snapshot by a connection of its own, and holds up no write."""
+    @contextmanager
+    def snapshot(self) -> Iterator[Snapshot]:
+        """Read by a connection of its own, which holds up no write. Any thread."""
         with read_only(self._database.path) as connection:
-            query = "SELECT number, at_ms, kind, record FROM undo_log ORDER BY number DESC"
-            yield from map(LogRow._make, connection.execute(query))
+            connection.execute("BEGIN")
+            yield Snapshot(connection)
 
     def trim(self, keep_ms: int, max_size: int = MAX_SIZE) -> None:
         """Drop expired rows. If the log is too large, thin out busy paths, and only then drop the oldest rows."""

@@ -29,7 +29,8 @@ class History:
 
     def rows(self):
         self.index.undo_log.prepare_reading()
-        return list(self.index.undo_log.rows())
+        with self.index.undo_log.snapshot() as snapshot:
+            return list(snapshot.rows())
 
     def at(self, at_ms, top=b""):
         images = past_of(self.rows(), top, at_ms).images
