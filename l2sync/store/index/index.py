@@ -378,8 +378,10 @@ class Index(Database):
                 self._set_counter(counter)
             if batch is not None:
                 self._db.execute("DELETE FROM journal WHERE batch=?", (batch,))
-            told = self._log(changed, None if is_filling and self._next_id > first_new else undo, counter is None)
-        self._logged(told)
+            outbox_batch = self._log(
+                changed, None if is_filling and self._next_id > first_new else undo, counter is None
+            )
+        self._logged(outbox_batch)
         if self.blind:
             others = (entry.path for entry in signed.entries.exceptions if entry.kind is not Kind.FILE)
             self.set_blind(self.blind.difference(signed.signed_paths(), signed.entries.deleted_paths(), others))
@@ -387,18 +389,18 @@ class Index(Database):
     def _log(self, changed: list[TreePath], undo: Record | None, by_commit: bool = False) -> Batch | None:
         """Write outbox and undo log within a transaction. ``undo``: None if the tree's past is unknown up to now."""
         self.undo_log.check()
-        told = self.outbox.write(changed) if changed else None
-        number = self.outbox.last if told is None else told.number
+        outbox_batch = self.outbox.write(changed) if changed else None
+        number = self.outbox.last if outbox_batch is None else outbox_batch.number
         if undo is None:
             self.undo_log.restart(number)
         elif undo.paths:
             self.undo_log.write(undo, number, by_commit)
-        return told
+        return outbox_batch
 
-    def _logged(self, told: Batch | None) -> None:
+    def _logged(self, outbox_batch: Batch | None) -> None:
         self.undo_log.committed()
-        if told is not None:
-            self.outbox.committed(told)
+        if outbox_batch is not None:
+            self.outbox.committed(outbox_batch)
 
     def changed(self, digests: Mapping[TreePath, bytes]) -> set[TreePath]:
         """The paths whose entries have other digests than these. That of a path without an entry is all zeros."""
@@ -419,8 +421,8 @@ class Index(Database):
             self._db.executemany("DELETE FROM entry WHERE path=?", [(path,) for path in rows])
             if changed:
                 self.undo_log.set_filling(True)
-            told = self._log(changed, None if changed else Record())
-        self._logged(told)
+            outbox_batch = self._log(changed, None if changed else Record())
+        self._logged(outbox_batch)
 
     def mend(self) -> int:
         """Delete the rows that can't be read, durably. Returns their number. Their paths are then scanned again.
