@@ -163,7 +163,14 @@ class Cards(Judge):
                 self.check(all(self._had(one, act, deadline) for one in others), f"{act} came too late")
 
     def _had(self, host: Host, act: Act, deadline: int) -> bool:
-        """A restore repeats an earlier state exactly. If a host has that, no disk shows what arrived in between."""
-        states = [one.after for one in (act, *self.record.replacers(act)) if one.time < deadline and one.after]
+        """A restore repeats an earlier state, or absence. If a host has that, no disk shows what arrived in between."""
+        states = [one.after for one in (act, *self.record.replacers(act)) if one.time < deadline]
+        if None in states and not any(self.world.had_before(host, one, self.world.now) for one in self._writes(act)):
+            return True
+        states = [state for state in states if state is not None]
         twins = (one for one in self.record.by_path[act.path] if act.follows(one) and one.after in states)
         return any(self.world.had_before(host, one, deadline) for one in (act, *twins))
+
+    def _writes(self, act: Act) -> list[Act]:
+        """The acts up to this one that have put something at its path."""
+        return [one for one in self.record.by_path[act.path] if one.after and (one is act or act.follows(one))]
