@@ -73,6 +73,12 @@ def test_members_compare_with_each_other_while_a_joining_host_has_the_lowest_ran
     assert told(make(531870038)) is None
 
 
+@pytest.mark.deep
+@pytest.mark.slow
+def test_a_host_that_lost_its_state_sends_the_directory_for_which_its_opening_waits():
+    assert told(make(1048000155)) is None
+
+
 @pytest.mark.seeds(quick=1, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"

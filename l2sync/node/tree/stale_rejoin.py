@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import ROOT, Entry, ModTree, Order, TreePath, ancestors
+from l2sync.modtree import ROOT, Entry, Kind, ModTree, Order, TreePath, ancestors, as_written
 from l2sync.modtree.generations import writes
 from l2sync.modtree.replicas import lineage
 
@@ -40,6 +40,9 @@ class StaleRejoin:
     """Sessions that had lost their state as well when they were met. They may recover before this node does."""
     deleted: set[TreePath] = field(default_factory=set)
     """Paths that other nodes have deleted, and that are kept here until a user decides."""
+    directories: set[TreePath] = field(default_factory=set)
+    """Directories that a peer has sent, too. This node's may be sent before it has merged the peer's: that merge may
+    wait for an opening, and the opening for the peer to merge this node's (decision 135)."""
 
     @property
     def reason(self) -> str | None:
@@ -66,7 +69,9 @@ class StaleRejoin:
                 free.append(path)
             elif path in lacking or (path in self.own_only and _own_alone(entry, replica)):
                 self.extras.add(path)
-            elif (first and path not in self.extras) or not (self.lost and _own_alone(entry, replica)):
+            elif not (self.lost and _own_alone(entry, replica)) or (
+                (first or path in self.directories) and path not in self.extras
+            ):
                 free.append(path)
         return free
 
@@ -93,7 +98,10 @@ class StaleRejoin:
         if _own_alone(theirs, replica):
             if self.lost and mine is not None:
                 self.own_only.add(theirs.path)
-        elif theirs.path in self.own_only and not theirs.deleted and theirs.path not in self.deleted:
+            return
+        if mine is not None and mine.kind is as_written(theirs).kind is Kind.DIR:
+            self.directories.add(theirs.path)
+        if theirs.path in self.own_only and not theirs.deleted and theirs.path not in self.deleted:
             self.own_only.remove(theirs.path)  # another peer has the file, so there is nothing to ask
             self.extras.discard(theirs.path)
         if not theirs.version.dots and theirs.path not in self.deleted:
