@@ -19,6 +19,7 @@ from l2sync.store.index.owner_switch import open_index
 from l2sync.store.root.marker import MARKER, read_mark
 from l2sync.store.root.privileges import record_unprivileged, was_unprivileged
 from l2sync.store.root.root_guard import RootGuard
+from l2sync.store.root.root_identity import RootId
 
 from .config.file import Config, TreeSection
 
@@ -66,19 +67,27 @@ def retire_state(config: Config, tree: str) -> None:
             os.close(directory)
 
 
-def reset_state(config: Config, tree: TreeSection) -> None:
-    """Have the agent take a tree as new, even if its name or its root was in use. Raises OSError, sqlite3.Error."""
+def reset_state(config: Config, tree: TreeSection, root: RootId | None = None) -> None:
+    """Have the agent take a tree as new, even if its name or its root was in use. Raises OSError, sqlite3.Error.
+
+    ``root``: the directory that is meant, if users can replace it before the agent opens it.
+    """
     retire_state(config, tree.name)
     by_name = tree.owners == "name"
     place = index_place(Path(config.node.state_dir), tree.name, by_name)
-    if not has_marker(tree.path) or not place.parent.is_dir():
+    is_marked = has_marker(tree.path)
+    if not (is_marked or root) or not place.parent.is_dir():
         return
     with closing(open_index(place, by_name, None)) as index, closing(RootGuard(Path(tree.path), index)) as guard:
+        if root is not None:
+            guard.expect(root)
+        if not is_marked:
+            return
         if any(was_unprivileged(_retired(config, tree.name) / old.name) for old in _indexes(config, tree.name)):
             record_unprivileged(index)
         # With the marker of another index, the tree would count as one that has lost its state, and not join.
         with suppress(Paused):  # the agent finds the same, and reports it
-            guard.accept()
+            guard.accept(may_be_replaced=False)
 
 
 def _indexes(config: Config, tree: str) -> list[Path]:

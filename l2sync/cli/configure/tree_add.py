@@ -17,7 +17,7 @@ from l2sync.agent.config.file import Config, TreeSection, parse_config
 from l2sync.agent.config.root_attributes import root_attributes
 from l2sync.agent.config.template import tree_table
 from l2sync.agent.config.toml_text import parse_toml
-from l2sync.agent.config.writers import who_writes
+from l2sync.agent.config.writers import who_changes, who_writes
 from l2sync.agent.host.join_marks import mark_invited, unmark_invited
 from l2sync.agent.preview import CannotPreview, Preview, preview
 from l2sync.agent.tree_state import reset_state
@@ -30,6 +30,7 @@ from l2sync.cli.setup.tree_roots import has_files, owner_ids, prepare_root, requ
 from l2sync.schema.status import Status
 from l2sync.schema.trees import RootAttributes
 from l2sync.schema.wording import some_names
+from l2sync.store.root.root_identity import NO_ROOT, RootId, root_id_at
 
 from .cluster_tree import AGREED_KEYS, ClusterTree, find_tree
 from .options import confirm
@@ -61,6 +62,7 @@ def add_tree(change: Transaction, request: AddRequest) -> dict[str, object]:
     text = _text(change, request, cluster)
     config = change.check(text, missing_root=None if os.path.lexists(request.path) else request.path)
     tree, settings = config.trees[-1], parse_toml(text, change.file)["tree"][-1]
+    shown = root_id_at(Path(tree.path))
     require_separate(config, tree)
     require_trusted_links(tree.path)
     _require_agreement(tree, cluster)
@@ -73,7 +75,7 @@ def add_tree(change: Transaction, request: AddRequest) -> dict[str, object]:
         must_ask = cluster.may_exist and has_files(tree.path) and not request.yes
         if must_ask and not confirm(f"Merge {tree.path} with the cluster's {tree.name}?"):
             raise Failure(f"{tree.path} has files, so nothing was changed; to merge them, repeat this with --yes")
-        _prepare(change, config, cluster, root)
+        _prepare(change, config, cluster, root, shown)
         notes = change.commit(text)
         say([f"added {tree.name} at {tree.path}", *notes])
         _report(change, tree, cluster)
@@ -221,14 +223,18 @@ def _previewed_root(found: Preview) -> RootAttributes | None:
     return RootAttributes(user, group, there.mode)
 
 
-def _prepare(change: Transaction, config: Config, cluster: ClusterTree, root: RootAttributes | None) -> None:
-    """Make all that has to be in place before an agent may find the tree in the file."""
+def _prepare(
+    change: Transaction, config: Config, cluster: ClusterTree, root: RootAttributes | None, shown: RootId
+) -> None:
+    """Make all that has to be in place before an agent may find the tree in the file. ``shown``: the previewed root."""
     tree = config.trees[-1]
     # A refusal comes before any change. And the agent closes a tree of this name that was removed with an editor.
     change.agent.reload()
     require_trusted_links(tree.path)  # again, since the question may have been open for long
     prepare_root(tree, root, joining=cluster.may_exist, with_files=True)
-    reset_state(config, tree)
+    if shown == NO_ROOT:
+        shown = root_id_at(Path(tree.path), if_empty=True)
+    reset_state(config, tree, shown if who_changes(tree.path) else None)
     if cluster.may_exist:
         mark_invited(change.agent.file, [tree.name])
     else:

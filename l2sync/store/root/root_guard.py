@@ -15,7 +15,7 @@ from l2sync.base.pause_text import pause_text
 from l2sync.modtree import PRIVATE
 from l2sync.modtree.replicas import lineage
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.openat import Swapped
+from l2sync.store.fs.openat import Swapped, rewound
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.usable_space import usable_space
 from l2sync.store.index.index import Index
@@ -26,6 +26,7 @@ from .former_markers import FormerMarker, read_former, write_former
 from .marker import MARK, read_mark, settle, write_mark
 from .reclaim import reclaim
 from .root_identity import RootId, identity_at
+from .root_path import resolve
 
 _FORMAT = 1
 """The version of the private directory's layout: markers, kept versions, conflict copies and staged files."""
@@ -158,13 +159,20 @@ class RootGuard:
             self._check_room(beneath)
         return beneath
 
-    def accept(self) -> None:
+    def expect(self, root: RootId) -> None:
+        """Note the directory that a new tree is meant for, so that no user can put another in its place."""
+        self._index.set_meta(_HOME, str(root))
+
+    def accept(self, may_be_replaced: bool = True) -> None:
         """Accept what stands at the root as the tree, whatever its marker says. Raises Paused.
 
-        A private directory that isn't the agent's is refused all the same.
+        A private directory that isn't the agent's is refused all the same, and so is the target of a user's link.
         """
         beneath = self._with_private(self._opened())
-        if _read_marker(beneath)[0] is None:
+        found = _read_marker(beneath)[0]
+        if found != (self._index.meta("marker") or "").encode():
+            self._check_path(beneath, may_be_replaced)
+        if found is None:
             self._check_unmarked(beneath)
         self._mark(beneath)
         self.wrote()
@@ -235,7 +243,8 @@ class RootGuard:
             moved = settle(beneath.home, inode)
         except NotOurs as error:
             mark = (self._index.meta("marker") or "").encode()
-            reclaimed = may_reclaim and reclaim(beneath.home, mark, not self._index.populated())
+            is_new = not self._index.populated() and self._path_refusal(beneath, False) is None
+            reclaimed = may_reclaim and reclaim(beneath.home, mark, is_new)
             self.close()
             if not reclaimed:
                 raise Paused(str(error.strerror)) from error
@@ -264,6 +273,7 @@ class RootGuard:
             self.close()  # an open root could not be unmounted
             what = "has no marker" if found is None else "has the marker of another tree"
             raise Paused(f"the root {self.root} {what}: is its disk mounted?", held=True)
+        self._check_path(beneath, may_be_replaced=False)
         if found is not None:
             self._keep_former(beneath, FormerMarker(found, generation, self._read_written()))
             self._index.set_meta("lost", "1")
@@ -275,6 +285,28 @@ class RootGuard:
         self._mark(beneath)
         self.wrote()
         self._note_home(beneath)
+
+    def _check_path(self, beneath: Beneath, may_be_replaced: bool) -> None:
+        """Raise Paused if a user may have chosen the directory that is about to become the root."""
+        if (refusal := self._path_refusal(beneath, may_be_replaced)) is not None:
+            self.close()
+            raise refusal
+
+    def _path_refusal(self, beneath: Beneath, may_be_replaced: bool) -> Paused | None:
+        home = self._home
+        try:
+            if self._marked is beneath or (home is not None and home.private and home.is_at(beneath.fd)):
+                return None
+            path = resolve(self.root, beneath.fd)
+            if path.may_be_linked:
+                remedy = f"if you mean to sync {os.path.realpath(self.root)}, set that as the tree's path"
+                return Paused(f"the root {self.root} is behind a symbolic link that users can change; {remedy}")
+            is_replaced = home is not None and not home.may_be_at(beneath.fd)
+            if is_replaced and not may_be_replaced and path.may_be_renamed and os.listdir(rewound(beneath.fd)):
+                return Paused(f"the root {self.root} was replaced, maybe by a user: is it the right one?", held=True)
+        except OSError as error:
+            return Paused(f"the root {self.root} cannot be opened: {error.strerror}")
+        return None
 
     def _keep_former(self, beneath: Beneath, marker: FormerMarker) -> None:
         """Keep the marker that this index is about to replace."""

@@ -50,7 +50,11 @@ class RootId:
 
     def is_at(self, root: int) -> bool:
         """Whether an open directory is this root, by inode and birth time. Raises OSError."""
-        return self.birth != 0 and os.fstat(root).st_ino == self.inode and birth_time(root) == self.birth
+        return self.birth != 0 and self.may_be_at(root)
+
+    def may_be_at(self, root: int) -> bool:
+        """As `is_at`, but by the inode alone if the file system has no birth times. Raises OSError."""
+        return os.fstat(root).st_ino == self.inode and birth_time(root) == self.birth
 
     def has_changed(self, root: int) -> bool:
         """Whether an open directory is this root, and has changed since. If not, it may be an older state of it.
@@ -58,6 +62,22 @@ class RootId:
         Raises OSError.
         """
         return self.is_at(root) and os.fstat(root).st_ctime_ns > self.since
+
+
+NO_ROOT = RootId(0, 0, 0, 0)
+"""Matches no directory."""
+
+
+def root_id_at(place: Path, if_empty: bool = False) -> RootId:
+    """The identity of a directory that is no root yet. `NO_ROOT` if it is missing, or has files despite ``if_empty``.
+
+    Raises OSError.
+    """
+    try:
+        with opened(os.open(place, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)) as fd:
+            return NO_ROOT if if_empty and os.listdir(fd) else RootId.of(fd, 0)
+    except FileNotFoundError:
+        return NO_ROOT
 
 
 def identity_at(place: Path) -> tuple[int, int]:

@@ -8,7 +8,7 @@ import os
 import subprocess
 import sys
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -18,6 +18,7 @@ from l2sync.agent.host.attendance import HEARD
 from l2sync.agent.host.join_marks import is_joining
 from l2sync.agent.host.key_file import write_key
 from l2sync.cli.main import run
+from l2sync.store import Paused, TreeOptions, TreeStore
 
 TEXT = """\
 # our cluster
@@ -212,6 +213,26 @@ def test_a_link_that_users_control_does_not_choose_the_root(host: Host, path: st
     (shared / "docs").symlink_to(private)
     assert str(private) in host("tree", "add", "docs", path, code=78)
     assert host.file.read_bytes() == host.original and not list(private.iterdir())
+
+
+@pytest.mark.parametrize("exists", [True, False])
+@pytest.mark.parametrize("is_replaced", [True, False])
+def test_the_agent_takes_only_the_directory_that_was_added(host: Host, exists: bool, is_replaced: bool) -> None:
+    (shared := host.place / "shared").mkdir()
+    shared.chmod(0o777)
+    if exists:
+        (shared / "docs").mkdir()
+    (shared / "private").mkdir(0o700)
+    host("tree", "add", "docs", "@/shared/docs")
+    if is_replaced:
+        (shared / "private").rename(shared / "docs")
+    (shared / "docs/file").touch()
+    with closing(TreeStore.open("docs", shared / "docs", host.place / "state", TreeOptions(), "a")) as store:
+        if is_replaced:
+            with pytest.raises(Paused, match="was replaced"):
+                list(store.scan(None))
+        else:
+            assert b"file" in {seen.path for seen in store.scan(None)}
 
 
 def test_concurrent_commands_all_count_and_readers_cannot_block_them(host: Host) -> None:
