@@ -13,6 +13,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from l2sync.store import Paused, index_place
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.database_format import read_only
 from l2sync.store.index.owner_switch import open_index
@@ -23,6 +24,7 @@ from l2sync.store.root.root_identity import RootId
 
 from .config.file import Config, TreeSection
 
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _SUFFIXES = ("join", "atwork", "final", "locked")
 """Of a tree's files beside its index."""
 
@@ -60,14 +62,31 @@ def retire_state(config: Config, tree: str) -> None:
         target.mkdir(mode=0o700, parents=True)
         for file in files:
             file.rename(target / file.name)
-        directory = os.open(indexes[0].parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        directory = os.open(indexes[0].parent, _DIRECTORY)
         try:
             os.fsync(directory)
         finally:
             os.close(directory)
 
 
-def reset_state(config: Config, tree: TreeSection, root: RootId | None = None) -> None:
+class IntendedRoot:
+    """The directory that a path leads to when a command begins. Raises OSError."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._found: RootId | None = None
+        with suppress(FileNotFoundError), opened(os.open(path, _DIRECTORY)) as root:
+            self._found = RootId.of(root, 0)
+
+    def identity(self) -> RootId:
+        """If it was missing: that of an empty directory at its path, else one that matches none. Raises OSError."""
+        if self._found is not None:
+            return self._found
+        with opened(os.open(self._path, _DIRECTORY)) as root:
+            return RootId(0, 0, 0, 0) if os.listdir(root) else RootId.of(root, 0)
+
+
+def reset_state(config: Config, tree: TreeSection, root: IntendedRoot | None = None) -> None:
     """Have the agent take a tree as new, even if its name or its root was in use. Raises OSError, sqlite3.Error.
 
     ``root``: the directory that is meant, if users can replace it before the agent opens it.
@@ -80,7 +99,7 @@ def reset_state(config: Config, tree: TreeSection, root: RootId | None = None) -
         return
     with closing(open_index(place, by_name, None)) as index, closing(RootGuard(Path(tree.path), index)) as guard:
         if root is not None:
-            guard.expect(root)
+            guard.expect(root.identity())
         if not is_marked:
             return
         if any(was_unprivileged(_retired(config, tree.name) / old.name) for old in _indexes(config, tree.name)):

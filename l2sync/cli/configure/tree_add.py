@@ -20,7 +20,7 @@ from l2sync.agent.config.toml_text import parse_toml
 from l2sync.agent.config.writers import who_changes, who_writes
 from l2sync.agent.host.join_marks import mark_invited, unmark_invited
 from l2sync.agent.preview import CannotPreview, Preview, preview
-from l2sync.agent.tree_state import reset_state
+from l2sync.agent.tree_state import IntendedRoot, reset_state
 from l2sync.cli.base.changes import say_unchanged
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say
@@ -30,7 +30,6 @@ from l2sync.cli.setup.tree_roots import has_files, owner_ids, prepare_root, requ
 from l2sync.schema.status import Status
 from l2sync.schema.trees import RootAttributes
 from l2sync.schema.wording import some_names
-from l2sync.store.root.root_identity import NO_ROOT, RootId, root_id_at
 
 from .cluster_tree import AGREED_KEYS, ClusterTree, find_tree
 from .options import confirm
@@ -62,7 +61,7 @@ def add_tree(change: Transaction, request: AddRequest) -> dict[str, object]:
     text = _text(change, request, cluster)
     config = change.check(text, missing_root=None if os.path.lexists(request.path) else request.path)
     tree, settings = config.trees[-1], parse_toml(text, change.file)["tree"][-1]
-    shown = root_id_at(Path(tree.path))
+    shown = IntendedRoot(tree.path)
     require_separate(config, tree)
     require_trusted_links(tree.path)
     _require_agreement(tree, cluster)
@@ -224,7 +223,7 @@ def _previewed_root(found: Preview) -> RootAttributes | None:
 
 
 def _prepare(
-    change: Transaction, config: Config, cluster: ClusterTree, root: RootAttributes | None, shown: RootId
+    change: Transaction, config: Config, cluster: ClusterTree, root: RootAttributes | None, shown: IntendedRoot
 ) -> None:
     """Make all that has to be in place before an agent may find the tree in the file. ``shown``: the previewed root."""
     tree = config.trees[-1]
@@ -232,8 +231,6 @@ def _prepare(
     change.agent.reload()
     require_trusted_links(tree.path)  # again, since the question may have been open for long
     prepare_root(tree, root, joining=cluster.may_exist, with_files=True)
-    if shown == NO_ROOT:
-        shown = root_id_at(Path(tree.path), if_empty=True)
     reset_state(config, tree, shown if who_changes(tree.path) else None)
     if cluster.may_exist:
         mark_invited(change.agent.file, [tree.name])

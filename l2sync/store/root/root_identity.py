@@ -64,22 +64,6 @@ class RootId:
         return self.is_at(root) and os.fstat(root).st_ctime_ns > self.since
 
 
-NO_ROOT = RootId(0, 0, 0, 0)
-"""Matches no directory."""
-
-
-def root_id_at(place: Path, if_empty: bool = False) -> RootId:
-    """The identity of a directory that is no root yet. `NO_ROOT` if it is missing, or has files despite ``if_empty``.
-
-    Raises OSError.
-    """
-    try:
-        with opened(os.open(place, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)) as fd:
-            return NO_ROOT if if_empty and os.listdir(fd) else RootId.of(fd, 0)
-    except FileNotFoundError:
-        return NO_ROOT
-
-
 def identity_at(place: Path) -> tuple[int, int]:
     """Device and inode of a path, without asking a program that serves it (FUSE). Raises OSError."""
     with opened(os.open(place, os.O_PATH | os.O_CLOEXEC)) as fd:
