@@ -55,9 +55,8 @@ async def compare(current: FileContent, copy: FileContent) -> FileDiff:
         attributes += _changes(_text_format(current.content, old), _text_format(copy.content, new))
     lines = await _unified_diff(old.replace(b"\r\n", b"\n"), new.replace(b"\r\n", b"\n"))
     *shown, rest = lines.split(b"\n", MAX_LINES + 2)
-    return FileDiff(
-        attributes, "text", tuple(map(display_path, shown[2:])), rest.count(b"\n")
-    )  # 2 lines name the files
+    del shown[:2]  # these name the files
+    return FileDiff(attributes, "text", tuple(map(display_path, shown)), rest.count(b"\n"))
 
 
 def as_text(content: bytes) -> bytes | None:
