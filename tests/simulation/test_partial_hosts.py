@@ -44,6 +44,18 @@ def world_of(*excludes: str, wall: int | None = None) -> World:
     return world
 
 
+def with_private_directory_replaced(pause: int) -> World:
+    world = world_of("", "media/")
+    whole, partial = world.hosts
+    world.touch(whole, whole.disk.chmod(b"site", 0o700))
+    at_rest(world)
+    world.rename(partial, b"site", b"old")
+    world.run(pause)
+    world.touch(partial, partial.disk.mkdir(b"site", world.now))
+    world.run(10 * SECOND)
+    return world
+
+
 def frames_during(world: World, host: Host, path: bytes, data: bytes) -> int:
     before = host.node.cluster.cluster_state.serial
     world.write(host, path, data)
@@ -197,14 +209,8 @@ def test_a_partial_host_relays_no_opening_that_would_show_a_removed_file() -> No
 @pytest.mark.parametrize("pause", [0, SECOND], ids=["one scan", "two scans"])
 @pytest.mark.parametrize("remedy", [(0, 0o755), (1, 0o700)], ids=["opened", "closed"])
 def test_a_directory_in_place_of_a_private_one_shows_no_excluded_file(pause: int, remedy: tuple[int, int]) -> None:
-    world = world_of("", "media/")
-    whole, partial = world.hosts
-    world.touch(whole, whole.disk.chmod(b"site", 0o700))
-    at_rest(world)
-    world.rename(partial, b"site", b"old")
-    world.run(pause)
-    world.touch(partial, partial.disk.mkdir(b"site", world.now))
-    world.run(10 * SECOND)
+    world = with_private_directory_replaced(pause)
+    whole = world.hosts[0]
     assert whole.disk.files[b"site"].mode == 0o700 and b"old/index" in contents(whole)
     assert "web1 excludes" in whole.node.status(world.now).trees[0].failing[0].reason
     host, mode = world.hosts[remedy[0]], remedy[1]
@@ -321,14 +327,8 @@ def test_a_partial_host_names_an_agent_that_is_too_old() -> None:
 @pytest.mark.parametrize("pause", [0, SECOND], ids=["one scan", "two scans"])
 @pytest.mark.parametrize("way", ["pattern removed", "relayed by a new host"])
 def test_a_refused_opening_shows_no_excluded_file_later(pause: int, way: str) -> None:
-    world = world_of("", "media/")
+    world = with_private_directory_replaced(pause)
     whole, partial = world.hosts
-    world.touch(whole, whole.disk.chmod(b"site", 0o700))
-    at_rest(world)
-    world.rename(partial, b"site", b"old")
-    world.run(pause)
-    world.touch(partial, partial.disk.mkdir(b"site", world.now))
-    world.run(10 * SECOND)
     world.kill(stopped := partial if way == "pattern removed" else whole)
     if stopped is partial:
         partial.disk.exclude = ExcludeRules([])
