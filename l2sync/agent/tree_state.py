@@ -95,7 +95,10 @@ def reset_state(config: Config, tree: TreeSection, root: IntendedRoot | None = N
     by_name = tree.owners == "name"
     place = index_place(Path(config.node.state_dir), tree.name, by_name)
     is_marked = has_marker(tree.path)
-    if not (is_marked or root) or not place.parent.is_dir():
+    if root is not None:
+        for directory in (Path(config.node.state_dir), place.parent):
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    elif not is_marked or not place.parent.is_dir():
         return
     with closing(open_index(place, by_name, None)) as index, closing(RootGuard(Path(tree.path), index)) as guard:
         if root is not None:
@@ -106,7 +109,7 @@ def reset_state(config: Config, tree: TreeSection, root: IntendedRoot | None = N
             record_unprivileged(index)
         # With the marker of another index, the tree would count as one that has lost its state, and not join.
         with suppress(Paused):  # the agent finds the same, and reports it
-            guard.accept(may_be_replaced=False)
+            guard.accept()
 
 
 def _indexes(config: Config, tree: str) -> list[Path]:

@@ -164,7 +164,8 @@ def _require_moved(change: Transaction, key: str, old: object, new: Config) -> N
             raise Failure(f"{source} has this host's identity: stop the agent, move it to {target}, and repeat this")
     for tree in (tree for tree in new.trees if key == f"tree.{tree.name}.path"):
         require_separate(new, tree)
-        if has_index(new, tree) and not has_marker(tree.path):
+        is_same = os.path.realpath(str(old)) == os.path.realpath(tree.path)
+        if has_index(new, tree) and not (is_same or has_marker(tree.path)):
             raise Failure(
                 f"{tree.path} is not the directory that was synced; move that there first, with its .l2sync, "
                 "or use l2sync tree remove and l2sync tree add"

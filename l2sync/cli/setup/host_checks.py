@@ -38,6 +38,7 @@ from .host_addresses import LOCAL_INTERFACES
 from .installed_unit import lease_faults
 from .late_checks import mount_faults
 from .lease_checks import tree_lease_faults
+from .tree_roots import untrusted_link
 from .udp_checks import udp_faults
 
 _CAPABILITIES = {
@@ -198,6 +199,9 @@ def _tree_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]
 def _owner_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]:
     """Warnings: users other than root can rename entries of the tree's root, or of a directory above it."""
     root = Path(tree.path).resolve()
+    if link := untrusted_link(tree.path):
+        remedy = f"if you mean that directory: l2sync config set tree.{tree.name}.path {quote(str(root))}"
+        yield Fault(config.file, key, f"{link}, so the agent may refuse {root}", remedy, fatal=False)
     for place in (root, *root.parents):
         if (who := who_renames_in(place.stat())) is None:
             continue

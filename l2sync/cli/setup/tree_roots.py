@@ -51,13 +51,19 @@ def make_directories(path: Path) -> None:
         os.umask(umask)
 
 
-def require_trusted_links(path: str) -> None:
-    """Refuse a path with a symbolic link by which a user chooses what root syncs. Raises Failure, OSError."""
+def untrusted_link(path: str) -> str | None:
+    """A sentence on the first symbolic link in a path that users can change; None if it has none. Raises OSError."""
     for link in filter(os.path.islink, path_components(path)):
         above = who_changes(os.path.dirname(link))
         if who := above[0] if above else who_writes(os.lstat(link)):
-            remedy = f"if you mean to sync {os.path.realpath(path)}, give that path"
-            raise Failure(f"{link} is a symbolic link that {who} can change; {remedy}", Code.CONFIG)
+            return f"{link} is a symbolic link that {who} can change"
+    return None
+
+
+def require_trusted_links(path: str) -> None:
+    """Refuse a path with a symbolic link by which a user chooses what root syncs. Raises Failure, OSError."""
+    if reason := untrusted_link(path):
+        raise Failure(f"{reason}; if you mean to sync {os.path.realpath(path)}, give that path", Code.CONFIG)
 
 
 def prepare_root(tree: TreeSection, attributes: RootAttributes | None, joining: bool, with_files: bool = False) -> None:

@@ -12,10 +12,11 @@ from pathlib import Path
 
 from l2sync.base.formats import LaterFormat
 from l2sync.base.pause_text import pause_text
-from l2sync.modtree import PRIVATE
+from l2sync.modtree import PRIVATE, ROOT
 from l2sync.modtree.replicas import lineage
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.openat import Swapped, rewound
+from l2sync.store.fs.openat import Swapped
+from l2sync.store.fs.stat import signed_owner
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.usable_space import usable_space
 from l2sync.store.index.index import Index
@@ -26,7 +27,7 @@ from .former_markers import FormerMarker, read_former, write_former
 from .marker import MARK, read_mark, settle, write_mark
 from .reclaim import reclaim
 from .root_identity import RootId, identity_at
-from .root_path import resolve
+from .root_path import is_bare, path_refusal
 
 _FORMAT = 1
 """The version of the private directory's layout: markers, kept versions, conflict copies and staged files."""
@@ -163,15 +164,15 @@ class RootGuard:
         """Note the directory that a new tree is meant for, so that no user can put another in its place."""
         self._index.set_meta(_HOME, str(root))
 
-    def accept(self, may_be_replaced: bool = True) -> None:
+    def accept(self) -> None:
         """Accept what stands at the root as the tree, whatever its marker says. Raises Paused.
 
-        A private directory that isn't the agent's is refused all the same, and so is the target of a user's link.
+        A private directory that isn't the agent's is refused all the same, as is a root that a user may have chosen.
         """
         beneath = self._with_private(self._opened())
         found = _read_marker(beneath)[0]
         if found != (self._index.meta("marker") or "").encode():
-            self._check_path(beneath, may_be_replaced)
+            self._check_path(beneath, is_confirmed=is_bare(beneath.fd) or _is_confirmed(beneath, found))
         if found is None:
             self._check_unmarked(beneath)
         self._mark(beneath)
@@ -269,11 +270,13 @@ class RootGuard:
             self._note_home(beneath)
             return
         known = self._marked is beneath or (self._home is not None and self._home.has_changed(beneath.fd))
-        if self._index.populated() and not (known and found is None):
+        is_held = self._index.populated() and not (known and found is None)
+        if not (is_held and is_bare(beneath.fd)):  # a bare mount point is checked if a user accepts it
+            self._check_path(beneath, _is_confirmed(beneath, found))
+        if is_held:
             self.close()  # an open root could not be unmounted
             what = "has no marker" if found is None else "has the marker of another tree"
             raise Paused(f"the root {self.root} {what}: is its disk mounted?", held=True)
-        self._check_path(beneath, may_be_replaced=False)
         if found is not None:
             self._keep_former(beneath, FormerMarker(found, generation, self._read_written()))
             self._index.set_meta("lost", "1")
@@ -286,27 +289,24 @@ class RootGuard:
         self.wrote()
         self._note_home(beneath)
 
-    def _check_path(self, beneath: Beneath, may_be_replaced: bool) -> None:
-        """Raise Paused if a user may have chosen the directory that is about to become the root."""
-        if (refusal := self._path_refusal(beneath, may_be_replaced)) is not None:
-            self.close()
-            raise refusal
+    def _check_path(self, beneath: Beneath, is_confirmed: bool) -> None:
+        """Raise Paused if a user may have chosen the directory that is about to become the root.
 
-    def _path_refusal(self, beneath: Beneath, may_be_replaced: bool) -> Paused | None:
-        home = self._home
+        ``is_confirmed``: it may take the place of the known root.
+        """
+        if (reason := self._path_refusal(beneath, is_confirmed)) is not None:
+            self.close()
+            raise Paused(reason)
+
+    def _path_refusal(self, beneath: Beneath, is_confirmed: bool) -> str | None:
+        home, row = self._home, self._index.row(ROOT)
         try:
             if self._marked is beneath or (home is not None and home.private and home.is_at(beneath.fd)):
                 return None
-            path = resolve(self.root, beneath.fd)
-            if path.may_be_linked:
-                remedy = f"if you mean to sync {os.path.realpath(self.root)}, set that as the tree's path"
-                return Paused(f"the root {self.root} is behind a symbolic link that users can change; {remedy}")
-            is_replaced = home is not None and not home.may_be_at(beneath.fd)
-            if is_replaced and not may_be_replaced and path.may_be_renamed and os.listdir(rewound(beneath.fd)):
-                return Paused(f"the root {self.root} was replaced, maybe by a user: is it the right one?", held=True)
+            is_replaced = not is_confirmed and home is not None and not home.may_be_at(beneath.fd)
+            return path_refusal(self.root, beneath.fd, is_replaced, signed_owner(row.signature) if row else None)
         except OSError as error:
-            return Paused(f"the root {self.root} cannot be opened: {error.strerror}")
-        return None
+            return f"the root {self.root} cannot be opened: {error.strerror}"
 
     def _keep_former(self, beneath: Beneath, marker: FormerMarker) -> None:
         """Keep the marker that this index is about to replace."""
@@ -463,6 +463,11 @@ class RootGuard:
         except OSError as error:
             raise Paused(self.reason(error) or f"the tree cannot be written: {error.strerror}") from error
         self._full = False
+
+
+def _is_confirmed(beneath: Beneath, marker: bytes | None) -> bool:
+    """Whether root has made a private directory there that no tree uses."""
+    return marker is None and beneath.home.held is not None
 
 
 def _read_marker(beneath: Beneath) -> tuple[bytes | None, int]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 
 from l2sync.store import Paused, TreeOptions, TreeStore
+from tests.rig.replica import Replica
 
 USER = 12345
 pytestmark = pytest.mark.root
@@ -85,14 +86,42 @@ def test_a_root_that_has_its_marker_may_be_behind_any_link(home):
         assert b"secret" in paths(store)
 
 
-def test_an_empty_tree_is_held_if_a_foreign_directory_replaces_its_root(home):
+@pytest.mark.parametrize("has_files", [False, True])
+def test_a_foreign_directory_replaces_a_root_only_if_root_confirms_it(home, has_files):
     (home / "www").mkdir()
-    with store_of(home) as store:
-        paths(store)
+    if has_files:
+        (home / "www/page").touch()
+    tree = Replica(home, "www", TreeOptions())
+    with closing(tree.store) as store:
+        tree.scan()
         (home / "www").rename(home / "former")
         (home / "private").rename(home / "www")
-        with pytest.raises(Paused, match="was replaced") as paused:
-            paths(store)
-        assert paused.value.held and os.listdir(home / "www") == ["secret"]
-        store.accept()
+        for step in (tree.scan, store.accept):
+            with pytest.raises(Paused, match="was replaced"):
+                step()
+        assert os.listdir(home / "www") == ["secret"]
+        (home / "www/.l2sync").mkdir(0o700)
+        if has_files:
+            with pytest.raises(Paused, match="has no marker"):
+                tree.scan()
+            store.accept()
         assert b"secret" in paths(store)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "mode", "is_taken"),
+    [(0, 0, 0o755, 1), (0, 0, 0o700, 0), (0, USER, 0o755, 0), (USER, USER, 0o700, 1)],
+)
+def test_an_empty_root_may_be_replaced_if_that_gives_no_right(home, before, after, mode, is_taken):
+    for name, owner, bits in (("www", before, 0o755), ("new", after, mode)):
+        (home / name).mkdir()
+        (home / name).chmod(bits)
+        os.chown(home / name, owner, owner)
+    tree = Replica(home, "www", TreeOptions())
+    with closing(tree.store):
+        tree.scan()
+        (home / "www").rename(home / "former")
+        (home / "new").rename(home / "www")
+        with suppress(Paused):
+            tree.scan()
+    assert (home / "www/.l2sync/id").exists() == is_taken
