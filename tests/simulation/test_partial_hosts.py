@@ -210,7 +210,7 @@ def test_a_partial_host_relays_no_opening_that_would_show_a_removed_file() -> No
 @pytest.mark.parametrize("remedy", [(0, 0o755), (1, 0o700)], ids=["opened", "closed"])
 def test_a_directory_in_place_of_a_private_one_shows_no_excluded_file(pause: int, remedy: tuple[int, int]) -> None:
     world = with_private_directory_replaced(pause)
-    whole = world.hosts[0]
+    whole, partial = world.hosts
     assert whole.disk.files[b"site"].mode == 0o700 and b"old/index" in contents(whole)
     assert "web1 excludes" in whole.node.status(world.now).trees[0].failing[0].reason
     host, mode = world.hosts[remedy[0]], remedy[1]
