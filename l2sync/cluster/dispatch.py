@@ -104,6 +104,8 @@ class FrameDispatcher:
         peer = self.cluster_state.sessions.get(header.session)
         if peer is not None and not self._admit(peer, header, body, now, source):
             return
+        if peer is None:
+            self.membership.overhear(header.session)
         if message in self._joining:
             self._joining[message](header, message.parse(body), now, source)
         elif peer is None or peer.state is not PeerState.ONLINE:

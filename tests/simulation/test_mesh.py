@@ -97,6 +97,11 @@ def test_the_first_two_hosts_start_together_and_only_one_gets_the_lock(gap_ms: i
     assert sum(1 in host.answers for host in world.hosts) == 1
 
 
+def test_a_host_waits_for_a_neighbor_that_was_joining_during_all_its_hellos() -> None:
+    """It starts after the neighbor's last hello, and hears only its register and pings."""
+    test_no_two_hosts_hold_one_lock_at_any_time_and_each_gets_it("chain of four", 1048200002)
+
+
 def test_a_host_that_has_said_hello_and_died_holds_up_no_lock_for_long() -> None:
     world = mesh(2, {(0, 1)})
     world.start()

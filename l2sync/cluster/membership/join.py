@@ -99,6 +99,8 @@ class Membership(Component):
         self.registering_since = 0
         """When this node last began to register (ns)."""
         self._has_settled = False
+        self._overheard = BoundedDict[int, None](cluster_state.settings.most_sessions)
+        """The sessions of which any frame came before this node had settled."""
         self._awaits_known_nodes = True
         self.joining_since = 0
         """When this node first took an id (ns)."""
@@ -315,15 +317,20 @@ class Membership(Component):
         """Whether a peer may have forgotten this node: it has yet to answer our register."""
         return self.active and peer.session in self.cluster_state.unanswered
 
+    def overhear(self, session: int) -> None:
+        """Note a frame of a session that is no peer. Before this node has an id, it can't challenge the sender."""
+        if not self._has_settled:
+            self._overheard[session] = None
+
     def expects_peers(self) -> bool:
         """Whether this node has just joined, and may be about to meet nodes that hold locks.
 
-        Nodes that it has heard may have begun alone too. They count until ``settled``, because anybody can replay a
-        hello. Nodes of the registry may have missed the hellos. They count for as long as an online peer may be silent.
+        Nodes that it has heard may have missed its hellos. They count until ``settled``, as anybody can replay a
+        frame. Nodes of the registry count for as long as an online peer may be silent.
         """
-        if not self._has_settled and len(self.pending_peers) > 0:
-            return True
         state = self.cluster_state
+        if not self._has_settled and set(self._overheard) - {peer.session for peer in state.online()}:
+            return True
         return self._awaits_known_nodes and not {state.name, *(p.name for p in state.online())} >= state.registry.keys()
 
     # --- time -------------------------------------------------------------------------------------
