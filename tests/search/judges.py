@@ -831,6 +831,8 @@ class Together(Judge):
         return any(same_content(one.before, act.after) and not same_content(one.before, one.after) for one in during)
 
     def _doubt(self, act: Act) -> str | None:
+        if any(one.start <= act.time + self._PROMPT and one.lasted_until(act.time) for one in self.world.whole_holds):
+            return "the whole tree is held"
         if self._lost_its_source(act):
             return "a receiver has lost its own copy of the content"
         if any(self.holds_rights(host.number, act) for host in self.world.hosts):

@@ -119,6 +119,8 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         world.in_grace.add(agent.host)
     if agent and fields["event"] == "tree_held":
         world.held_since.setdefault(agent.host, world.now)
+        if fields["reason"].startswith("held"):
+            world.whole_holds.append(Trouble(host=agent.host, kind="hold", start=world.now))
     if agent and fields["event"] == "tree_released":
         world.hold_ended(agent.host, has_lapsed=fields["reason"].endswith("files are back"))
     if agent and fields["event"] == "peer_misbehaves":

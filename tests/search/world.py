@@ -95,6 +95,8 @@ class World:
         """By host, path and inode number: since when that inode has that path."""
         self.held_since: dict[Host, int] = {}
         self.in_grace: set[Host] = set()
+        self.whole_holds: list[Trouble] = []
+        """The times for which a host has held the whole tree, which pauses it."""
         """The hosts that hold a mass deletion, from the start of its grace period."""
         self._hold_ended_at: dict[Host, int] = {}
         self.refused_at: dict[tuple[Host, str], int] = {}
@@ -237,6 +239,9 @@ class World:
 
     def hold_ended(self, host: Host, has_lapsed: bool) -> None:
         self.in_grace.discard(host)
+        for hold in self.whole_holds:
+            if hold.host is host and hold.end is None:
+                hold.end = self.now
         self._hold_ended_at[host] = self.now
         since, self.commanded_at = self.held_since.pop(host, self.now) - judges.HOLDING, self.now
         if has_lapsed:
