@@ -410,7 +410,15 @@ def test_a_deletion_that_only_an_absent_host_knows_holds_when_that_returns(known
     start_all(world)
     assert plain(new) == LIVE | {b"new/f": b"f"} and b"old" not in new.disk.files
     brought = {b"dir/x", b"old/f"} if known in ("an earlier deletion", "nothing") else set()
-    assert [set(host.disk.aside) for host in world.hosts] == [set(), set(), brought]
+    assert [set(host.disk.aside) for host in world.hosts] == [set(), brought, brought]
+
+
+def test_a_revoked_file_is_kept_although_its_finder_never_returns() -> None:
+    world, deleter, new = seed_and_absent_deleter("nothing", renames=False)
+    stop(world, new)
+    world.start(deleter)
+    settled(world)
+    assert b"dir/x" not in world.hosts[1].disk.files and set(world.hosts[1].disk.aside) == {b"dir/x"}
 
 
 def test_a_found_file_goes_aside_if_a_batch_of_plain_entries_revokes_it() -> None:

@@ -102,7 +102,8 @@ def _goes_aside(shared: SharedTree, mine: Entry, theirs: Entry) -> bool:
         return is_obsolete(mine, theirs)
     if mine.kind is Kind.DIR and _has_lost_state(shared) and not theirs.found and is_obsolete(mine, theirs):
         return all(one.deleted or is_found_here(shared, one) for one in shared.tree.entries(mine.path))
-    return mine.kind is not Kind.DIR and is_found_here(shared, mine) and is_revoked(mine, theirs)
+    # On every host that has it: the finder may be gone, or have lost its state.
+    return mine.kind is not Kind.DIR and is_revoked(mine, theirs)
 
 
 def is_found_here(shared: SharedTree, entry: Entry) -> bool:
