@@ -11,7 +11,7 @@ from functools import cache, partial
 from importlib import import_module
 from pathlib import Path
 from random import Random
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import msgspec
@@ -22,7 +22,7 @@ import trio.testing
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.control.history_requests import FIRST_BATCH
 from l2sync.agent.host.join_marks import clear_invited, mark_invited
-from l2sync.agent.runtime import udp_service
+from l2sync.agent.runtime import scan_forecast, udp_service
 from l2sync.agent.runtime.open_link import EVERYWHERE, OpenLink, open_link, ping_opener
 from l2sync.link import MultiLink
 from l2sync.schema.named import Named
@@ -33,7 +33,7 @@ from l2sync.store import TreeStore
 from .disk import Disk
 from .kernel import MS, stat_calls
 from .runner import RELEASED
-from .simulated_io import IN_REQUEST, PROCESS, Link, SimulatedWorker, run_in_no_thread
+from .simulated_io import IN_REQUEST, PROCESS, Link, SimulatedWorker, inline_thread, run_in_no_thread
 from .simulated_names import has_names
 from .simulated_udp import SimulatedUdpSocket, ip_address_of
 
@@ -58,6 +58,7 @@ def replace_io() -> None:
     udp_service.bind_udp, udp_service.UdpSocket = lambda port: None, _open_udp_socket
     TreeStore.commit = _noting_restores(TreeStore.commit)
     trio.to_thread.run_sync = run_in_no_thread
+    scan_forecast.threading = SimpleNamespace(Thread=inline_thread, Event=scan_forecast.threading.Event)
     msgspec.structs.fields = cache(msgspec.structs.fields)  # it evaluates annotations for each configuration
     sqlite3.connect = partial(_connect, sqlite3.connect)
 

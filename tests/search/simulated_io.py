@@ -9,6 +9,7 @@ from contextvars import ContextVar
 from enum import Enum
 from functools import partial
 from itertools import takewhile
+from types import SimpleNamespace
 from typing import Any, Protocol, TypeVar
 
 import outcome
@@ -152,6 +153,11 @@ async def run_in_no_thread(function: Callable[..., T], *arguments: object, **opt
         result = outcome.capture(function, *arguments)
         await trio.sleep(process.job_delay() / SECOND)
     return result.unwrap()
+
+
+def inline_thread(target: Callable[..., None], args: tuple[Any, ...], **options: object) -> SimpleNamespace:
+    """Stands in for a `threading.Thread` that only reads. It has ended when `start` returns."""
+    return SimpleNamespace(start=partial(target, *args))
 
 
 class Attached(Protocol):
