@@ -27,7 +27,7 @@ from .former_markers import FormerMarker, read_former, write_former
 from .marker import MARK, read_mark, settle, write_mark
 from .reclaim import reclaim
 from .root_identity import RootId, identity_at
-from .root_path import is_bare, path_refusal
+from .root_path import path_refusal
 
 _FORMAT = 1
 """The version of the private directory's layout: markers, kept versions, conflict copies and staged files."""
@@ -172,7 +172,7 @@ class RootGuard:
         beneath = self._with_private(self._opened())
         found = _read_marker(beneath)[0]
         if found != (self._index.meta("marker") or "").encode():
-            self._check_path(beneath, is_confirmed=is_bare(beneath.fd) or _is_confirmed(beneath, found))
+            self._check_path(beneath, found)
         if found is None:
             self._check_unmarked(beneath)
         self._mark(beneath)
@@ -270,10 +270,8 @@ class RootGuard:
             self._note_home(beneath)
             return
         known = self._marked is beneath or (self._home is not None and self._home.has_changed(beneath.fd))
-        is_held = self._index.populated() and not (known and found is None)
-        if not (is_held and is_bare(beneath.fd)):  # a bare mount point is checked if a user accepts it
-            self._check_path(beneath, _is_confirmed(beneath, found))
-        if is_held:
+        self._check_path(beneath, found)
+        if self._index.populated() and not (known and found is None):
             self.close()  # an open root could not be unmounted
             what = "has no marker" if found is None else "has the marker of another tree"
             raise Paused(f"the root {self.root} {what}: is its disk mounted?", held=True)
@@ -289,11 +287,9 @@ class RootGuard:
         self.wrote()
         self._note_home(beneath)
 
-    def _check_path(self, beneath: Beneath, is_confirmed: bool) -> None:
-        """Raise Paused if a user may have chosen the directory that is about to become the root.
-
-        ``is_confirmed``: it may take the place of the known root.
-        """
+    def _check_path(self, beneath: Beneath, marker: bytes | None) -> None:
+        """Raise Paused if a user may have chosen the directory, with this marker, that is about to become the root."""
+        is_confirmed = marker is None and beneath.home.held is not None  # only root can have made that
         if (reason := self._path_refusal(beneath, is_confirmed)) is not None:
             self.close()
             raise Paused(reason)
@@ -463,11 +459,6 @@ class RootGuard:
         except OSError as error:
             raise Paused(self.reason(error) or f"the tree cannot be written: {error.strerror}") from error
         self._full = False
-
-
-def _is_confirmed(beneath: Beneath, marker: bytes | None) -> bool:
-    """Whether root has made a private directory there that no tree uses."""
-    return marker is None and beneath.home.held is not None
 
 
 def _read_marker(beneath: Beneath) -> tuple[bytes | None, int]:

@@ -18,11 +18,6 @@ _MANY = -1
 """In place of a uid: a group, the users of an ACL, or all."""
 
 
-def is_bare(directory: int) -> bool:
-    """Whether an open directory is empty and root's, as the mount point of a missing disk is."""
-    return os.fstat(directory).st_uid == os.geteuid() and _is_empty(directory)
-
-
 def _is_empty(directory: int) -> bool:
     """Whether an open directory is known to hold no more than a new file system does."""
     try:
@@ -42,7 +37,8 @@ def path_refusal(path: Path, root: int, is_replaced: bool, former: tuple[int, in
         remedy = f"if you mean to sync {os.path.realpath(path)}, set that as the tree's path"
         return f"the root {path} is behind a symbolic link that users can change; {remedy}"
     if is_replaced and renamers and not _is_harmless(root, renamers, former):
-        remedy = f"if this one is right, give it an empty .l2sync: mkdir -m 700 {quote(str(path / '.l2sync'))}"
+        step = "move its .l2sync out of the tree, and run" if os.path.lexists(path / ".l2sync") else "run"
+        remedy = f"if this one is right, {step} mkdir -m 700 {quote(str(path / '.l2sync'))}"
         return f"the root {path} was replaced, maybe by a user; put back or mount the former one, or {remedy}"
     return None
 

@@ -123,5 +123,5 @@ def test_an_empty_root_may_be_replaced_if_that_gives_no_right(home, before, afte
         (home / "www").rename(home / "former")
         (home / "new").rename(home / "www")
         with suppress(Paused):
-            tree.scan()
+            tree.store.accept()
     assert (home / "www/.l2sync/id").exists() == is_taken
