@@ -94,9 +94,9 @@ class World:
         self._appeared: dict[tuple[Host, str, int], int] = {}
         """By host, path and inode number: since when that inode has that path."""
         self.held_since: dict[Host, int] = {}
-        self.in_grace: set[Host] = set()
         self.whole_holds: list[Trouble] = []
         """The times for which a host has held the whole tree, which pauses it."""
+        self.in_grace: set[Host] = set()
         """The hosts that hold a mass deletion, from the start of its grace period."""
         self._hold_ended_at: dict[Host, int] = {}
         self.refused_at: dict[tuple[Host, str], int] = {}
