@@ -10,6 +10,7 @@ from l2sync.frames import (
     Done,
     Entries,
     Message,
+    RemoteError,
     Repair,
     Stage,
     Updtree,
@@ -100,6 +101,8 @@ class BatchMessages(Component):
 
     def _pass_on(self, sender: Sender, message: Updtree, shared: SharedTree, payload: Message, now: int) -> None:
         if isinstance(payload, Entries):
+            if not message.batch:  # the store trusts that number, which this node's own commits have
+                raise RemoteError("malformed", "a batch has no number")
             self.ctx.cluster.progress(sender.session, message.batch, now)
             self._incoming_batches.entries(sender.id, (sender.session, message.batch), shared, payload, now)
         elif isinstance(payload, Digests):

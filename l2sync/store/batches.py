@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, TypeAlias
 
 from l2sync.base.bounded_dict import BoundedDict
-from l2sync.modtree import Chunk, Entry, Target, TreePath
+from l2sync.modtree import ROOT, Chunk, Entry, Target, TreePath
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 
 from .commit.applier import Applier
@@ -160,6 +160,8 @@ class Batches:
         # Before the journal is written, because recovery would adopt what the journal names (decision 61).
         entries = targets.entries()
         refused = self._trust.refused(entries, beneath)
+        if key[1] == 0 and staged is None:  # a restore gives the root back what it had on this host
+            refused.pop(ROOT, None)
         self._note_unapplied(key, entries, refused)
         outdated = self._outdated_for(key)
         refused |= self.unclosed.refused(entries.without(refused))

@@ -111,3 +111,43 @@ def test_no_decision_sends_a_replacement_and_the_former_root_ends_the_pause(made
     (home(second) / "former").rename(second.tree)
     made.settle(30)
     assert not files(first.tree)
+
+
+@pytest.mark.parametrize("is_running", [True, False], ids=["running", "restarted"])
+@pytest.mark.parametrize("owner", [0, USER])
+def test_a_private_root_that_is_made_anew_and_restored_is_private(made, owner, is_running):
+    first, second = made.agents
+    fill(first.tree, secret="s")
+    for path in (first.tree / "secret", first.tree, second.tree):
+        os.chown(path, owner, owner)
+        path.chmod(0o700 if path.is_dir() else 0o644)
+    started(made)
+    if not is_running:
+        second.end()
+    second.tree.rename(second.place / "former")
+    fill(second.tree).chmod(0o755)
+    if not is_running:
+        second.start()
+    assert wait(lambda: "no marker" in (paused(second) or "") and paused(first))
+    assert second.ask("restore", "www", timeout=30).returncode == 0
+    assert wait(lambda: files(second.tree) == {"secret": "s"})
+    assert second.tree.stat().st_mode & 0o777 == 0o700
+    made.settle(30)
+    for agent in made.agents:
+        assert (agent.tree.stat().st_uid, agent.tree.stat().st_mode & 0o777) == (owner, 0o700)
+        assert (agent.tree / "secret").stat().st_mode & 0o777 == 0o644
+
+
+def test_a_root_that_cannot_be_closed_as_the_clusters_takes_no_files(made):
+    first, second = made.agents
+    fill(first.tree, secret="s").chmod(0o700)
+    for path in (first.tree / "secret", first.tree):
+        os.chown(path, USER, USER)
+    second.tree.chmod(0o755)
+    made.start()
+    assert wait(lambda: files(second.tree) or "could not be closed" in str(second.status()))
+    assert not files(second.tree) and "by hand" in str(second.status())
+    second.tree.chmod(0o700)
+    os.chown(second.tree, USER, USER)
+    made.settle(30)
+    assert files(second.tree) == {"secret": "s"}

@@ -263,7 +263,7 @@ def undone(tree: ModTree, seen: Sequence[Observation], whole: bool = False) -> s
 
 def _is_undone(seen: Observation, old: Entry | None, whole: bool) -> bool:
     if old is None or old.path == ROOT:
-        return False
+        return opens(old, seen)  # as by a new file system
     if seen.deleted:
         return not old.deleted
     if opens(as_peers_have_it(old), seen):

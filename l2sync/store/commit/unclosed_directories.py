@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence, Set
 
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors
+from l2sync.modtree import Entry, Kind, TreePath, ancestors
 from l2sync.modtree.opened_directory import admits_others
 from l2sync.store.fs.access import Access
 from l2sync.store.history.exposure import OPEN, opened_level
@@ -34,12 +34,9 @@ class UnclosedDirectories:
         """The only ones that count for the next commit; None: all. An origin can't rely on a closing that it lacks."""
 
     def note(self, unapplied: Iterable[Entry]) -> None:
-        """Remember entries that were refused, have failed, or met a user's change.
-
-        The root doesn't count: its permissions are each host's own decision (decision 71).
-        """
+        """Remember entries that were refused, have failed, or met a user's change."""
         for entry in unapplied:
-            if entry.kind is Kind.DIR and entry.path != ROOT and self._exposes(entry):
+            if entry.kind is Kind.DIR and self._exposes(entry):
                 self._wanted[entry.path] = entry, time.monotonic_ns()
 
     def refused(self, entries: Sequence[Entry]) -> dict[TreePath, str]:
@@ -57,7 +54,7 @@ class UnclosedDirectories:
             for above in unclosed.intersection(ancestors(entry.path)) if not entry.deleted else ():
                 wanted, _ = self._wanted[above]
                 if self._exposes(wanted, Access.of(entry)) and self._shows_more(entry, wanted):
-                    found[entry.path] = _REFUSAL.format(display_path(above))
+                    found[entry.path] = _REFUSAL.format(display_path(above) if above else "the root")
         return found
 
     def _exposes(self, wanted: Entry, file: Access = OPEN) -> bool:

@@ -92,3 +92,14 @@ def test_sealed_frames_of_a_member_gone_mad_end_in_counters(kind: Kind, seed: in
     assert a.disk.tree() == tree
     a.node.handle_timer(world.now + SECOND)
     assert a.node.status(world.now + SECOND + MS).node.name == "web0"
+
+
+@pytest.mark.parametrize("number", [0, 99])
+def test_no_peer_s_batch_has_the_number_of_own_commits(number: int) -> None:
+    world = synced()
+    sender, receiver = (host.node for host in world.hosts[:2])
+    shared = sender.trees["www"]
+    entries = Entries(False, 0, (pack_entry(shared.tree.entries()[0]),))
+    sender.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, number, entries), world.now, None)
+    world.run(SECOND)
+    assert ((sender.cluster.session, number) in receiver.incoming_batches.batches) == bool(number)
