@@ -164,7 +164,7 @@ class Batches:
             refused.pop(ROOT, None)
         self._note_unapplied(key, entries, refused)
         outdated = self._outdated_for(key)
-        refused |= self.unclosed.refused(entries.without(refused))
+        refused |= self.unclosed.refused(entries.without(refused), beneath)
         self.unplaced.note(entries, refused)
         admitted = entries.without(refused)
         self._guard.before_commit(beneath)

@@ -138,8 +138,10 @@ def test_a_private_root_that_is_made_anew_and_restored_is_private(made, owner, i
         assert (agent.tree / "secret").stat().st_mode & 0o777 == 0o644
 
 
-def test_a_root_that_cannot_be_closed_as_the_clusters_takes_no_files(made):
+@pytest.mark.parametrize("direction", ["both", "receive"])
+def test_a_root_that_cannot_be_closed_as_the_clusters_takes_no_files(made, direction):
     first, second = made.agents
+    second.config.write_text(f'{second.config.read_text()}direction = "{direction}"\n')
     fill(first.tree, secret="s").chmod(0o700)
     for path in (first.tree / "secret", first.tree):
         os.chown(path, USER, USER)
@@ -151,3 +153,19 @@ def test_a_root_that_cannot_be_closed_as_the_clusters_takes_no_files(made):
     os.chown(second.tree, USER, USER)
     made.settle(30)
     assert files(second.tree) == {"secret": "s"}
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_init_notes_the_root_that_it_has_found(made, is_replaced):
+    agent = made.agents[0]
+    agent.tree = fill(home(agent) / "www", index="live")
+    agent.init()
+    if is_replaced:
+        agent.tree.rename(home(agent) / "former")
+        fill(home(agent) / "private", secret="s").rename(agent.tree).chmod(0o700)
+    agent.start()
+    assert wait(lambda: paused(agent) or (agent.tree / ".l2sync/id").exists())
+    assert bool(paused(agent)) == is_replaced
+    if is_replaced:
+        (agent.tree / ".l2sync").mkdir(0o700)
+        assert wait((agent.tree / ".l2sync/id").exists)

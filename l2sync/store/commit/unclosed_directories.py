@@ -11,9 +11,10 @@ from collections.abc import Iterable, Sequence, Set
 
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import Entry, Kind, TreePath, ancestors
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors
 from l2sync.modtree.opened_directory import admits_others
 from l2sync.store.fs.access import Access
+from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import OPEN, opened_level
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import indexed_access
@@ -36,16 +37,18 @@ class UnclosedDirectories:
     def note(self, unapplied: Iterable[Entry]) -> None:
         """Remember entries that were refused, have failed, or met a user's change."""
         for entry in unapplied:
-            if entry.kind is Kind.DIR and self._exposes(entry):
+            if entry.kind is Kind.DIR and self._exposes(entry, OPEN):
                 self._wanted[entry.path] = entry, time.monotonic_ns()
 
-    def refused(self, entries: Sequence[Entry]) -> dict[TreePath, str]:
+    def refused(self, entries: Sequence[Entry], beneath: Beneath) -> dict[TreePath, str]:
         """Those of a commit's entries that would be open to more users here than on their host, with the reason."""
         relied_on, self.relied_on = self.relied_on, None
         if not self._wanted:
             return {}
+        root = Access.read(beneath.fd, beneath.system(ROOT).xattrs) if ROOT in self._wanted else OPEN
         oldest = time.monotonic_ns() - LIFETIME
-        self._wanted = {path: one for path, one in self._wanted.items() if one[1] > oldest and self._exposes(one[0])}
+        recent = ((path, one) for path, one in self._wanted.items() if one[1] > oldest)
+        self._wanted = {path: one for path, one in recent if self._exposes(one[0], root)}
         unclosed = {path for path in self._wanted if relied_on is None or path in relied_on}
         # The commit itself checks the directories of which it has a version.
         unclosed -= {entry.path for entry in entries}
@@ -53,12 +56,15 @@ class UnclosedDirectories:
         for entry in entries:
             for above in unclosed.intersection(ancestors(entry.path)) if not entry.deleted else ():
                 wanted, _ = self._wanted[above]
-                if self._exposes(wanted, Access.of(entry)) and self._shows_more(entry, wanted):
+                if self._exposes(wanted, root, Access.of(entry)) and self._shows_more(entry, wanted):
                     found[entry.path] = _REFUSAL.format(display_path(above) if above else "the root")
         return found
 
-    def _exposes(self, wanted: Entry, file: Access = OPEN) -> bool:
+    def _exposes(self, wanted: Entry, root: Access, file: Access = OPEN) -> bool:
+        """``root``: its permissions on disk. Only the root takes files without a row, as in a receive-only tree."""
         row = self._index.row(wanted.path)
+        if row is None and wanted.path == ROOT:
+            return opened_level([Access.of(wanted)], [root], file) is not None
         if row is None or row.kind is not Kind.DIR or row.entry().version.covers(wanted.version):
             return False
         return opened_level([Access.of(wanted)], [indexed_access(row)], file) is not None
