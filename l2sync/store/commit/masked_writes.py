@@ -15,6 +15,7 @@ from l2sync.modtree import Entry, Kind, TreePath, name
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.in_use import has_writer
+from l2sync.store.fs.libc import is_fuse
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import as_racy, signature, signed_inode
 from l2sync.store.fs.timestamp_granularity import current_tick, wait_for_next_tick
@@ -69,6 +70,8 @@ class MaskedWrites:
                 if self._files.get(key) is not inherited:  # a new inode, though perhaps with a used number
                     self._files[key] = set(inherited)
                 self._files[key].add(self._add(job.path, file))
+                if file.status.st_nlink > 1 and is_fuse(file.fd):  # a link may give it a name that this watch misses
+                    self._files[key].add(_NO_WATCH)
 
     def watch_file(self, path: TreePath, file: FileHandle, signed: bytes) -> None:
         """Call it before the ctime of a file in the tree is set. Raises OSError.

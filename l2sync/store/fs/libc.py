@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from errno import EIO
 
 libc = ctypes.CDLL(None, use_errno=True)
+_FUSE_MAGIC = 0x65735546
 
 
 def checked(result: int) -> int:
@@ -33,3 +34,8 @@ def file_system_type(fd: int) -> int:
     """The ``f_type`` of statfs(2); 0 after an error."""
     status = (ctypes.c_ulong * 32)()  # more than ``struct statfs`` on any architecture; its first field is the type
     return status[0] & 0xFFFFFFFF if libc.fstatfs(fd, status) == 0 else 0
+
+
+def is_fuse(fd: int) -> bool:
+    """Whether an open file is on FUSE, where each name of a file may have events and leases of its own."""
+    return file_system_type(fd) == _FUSE_MAGIC

@@ -5,10 +5,12 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+from contextlib import suppress
 from functools import lru_cache
 
 from .descriptor import opened
 from .libc import checked, libc
+from .statx import refresh_status
 
 _OPENAT2 = 437
 _RESOLVE_NO_XDEV = 0x01
@@ -22,6 +24,8 @@ _SYNC_FILE_RANGE_WRITE = 2
 
 RENAME_NOREPLACE = 1
 RENAME_EXCHANGE = 2
+CONTENDED = 1 << 16
+"""Not the kernel's: with RENAME_NOREPLACE, it says that users may create the new name at any moment."""
 
 DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 NOT_THERE = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
@@ -100,15 +104,17 @@ def stat_beneath(directory: int, child: bytes) -> os.stat_result:
 def rename_beneath(old: bytes, old_directory: int, new: bytes, new_directory: int, flags: int) -> None:
     """Move a child of one open directory to another by ``renameat2``. Raises CrossDevice, OSError.
 
-    Where RENAME_NOREPLACE is unsupported, the name is checked just before a plain rename. RENAME_EXCHANGE has no such
-    substitute: it fails with one of `NO_RENAME_FLAGS`.
+    Where RENAME_NOREPLACE is unsupported, a `CONTENDED` name is made by a link, and any other is checked just before a
+    plain rename. RENAME_EXCHANGE has no such substitute: it fails with one of `NO_RENAME_FLAGS`.
     """
-    if libc.renameat2(old_directory, old, new_directory, new, flags) == 0:
+    if libc.renameat2(old_directory, old, new_directory, new, flags & ~CONTENDED) == 0:
         return
     code = ctypes.get_errno()
     if code == errno.EXDEV:
         raise CrossDevice(os.fsdecode(new))
-    if flags == RENAME_NOREPLACE and code in NO_RENAME_FLAGS:
+    if flags & RENAME_NOREPLACE and code in NO_RENAME_FLAGS:
+        if flags & CONTENDED and _move_by_link(old, old_directory, new, new_directory):
+            return
         try:
             stat_beneath(new_directory, new)
         except FileNotFoundError:
@@ -116,6 +122,25 @@ def rename_beneath(old: bytes, old_directory: int, new: bytes, new_directory: in
             return
         code = errno.EEXIST
     raise OSError(code, os.strerror(code), os.fsdecode(new))
+
+
+def _move_by_link(old: bytes, old_directory: int, new: bytes, new_directory: int) -> bool:
+    """Rename by link(2), which replaces nothing. Raises CrossDevice, OSError.
+
+    Returns False for what can't be linked, such as a directory, whose rename can replace only an empty one.
+    """
+    try:
+        os.link(old, new, src_dir_fd=old_directory, dst_dir_fd=new_directory, follow_symlinks=False)
+    except OSError as error:
+        if error.errno == errno.EXDEV:
+            raise CrossDevice(os.fsdecode(new)) from error
+        if error.errno in (errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP):
+            return False
+        raise
+    with suppress(OSError):  # the file has its name, and the old one goes with the staging area
+        os.unlink(old, dir_fd=old_directory)
+    refresh_status(new, new_directory)
+    return True
 
 
 def rewound(directory: int) -> int:

@@ -8,6 +8,7 @@ gets its name by the usual atomic rename.
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import os
 import secrets
@@ -29,8 +30,17 @@ HIDDEN = b"hidden-"
 _MODE = stat.S_ISVTX | 0o700
 """The sticky bit marks a transit directory: a user can give the name to a directory of root, but not the mode."""
 _FS_IOC_FSGETXATTR = 0x801C581F
-_FSXATTR = struct.Struct("=I8xI12x")
+_FS_IOC_FSSETXATTR = 0x401C5820
+_FSXATTR = struct.Struct("=I8sI12s")
 _PROJINHERIT = 0x200
+
+
+class OtherProject(OSError):
+    """No rename can move a file, even within its directory. To remove it in place could destroy a concurrent save."""
+
+    def __init__(self) -> None:
+        remedy = "set that with chattr -p, or remove the file on this host"
+        super().__init__(errno.EXDEV, f"it can't be moved, since it lacks its directory's project id; {remedy}")
 
 
 class Transit:
@@ -145,10 +155,27 @@ def is_other_domain(area: int, directory: int) -> bool:
     return os.fstat(area).st_dev != os.fstat(directory).st_dev or _project(directory) not in (None, _project(area) or 0)
 
 
+def join_project(child: bytes, directory: int, expected: os.stat_result) -> None:
+    """Try to give a regular file or a subdirectory its directory's project, without which it can't be renamed there.
+
+    Not a file with further names: those may be outside the tree.
+    """
+    if (project := _project(directory)) is None:
+        return
+    with contextlib.suppress(OSError), FileHandle(child, directory) as file:
+        if os.path.samestat(file.status, expected) and (
+            _is_only_name(file.status) or stat.S_ISDIR(file.status.st_mode)
+        ):
+            with opened(os.open(file.path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)) as fd:
+                flags, extents, own, rest = _FSXATTR.unpack(fcntl.ioctl(fd, _FS_IOC_FSGETXATTR, bytes(_FSXATTR.size)))
+                if own != project:
+                    fcntl.ioctl(fd, _FS_IOC_FSSETXATTR, _FSXATTR.pack(flags, extents, project, rest))
+
+
 def _project(directory: int) -> int | None:
     """The project id that new files inherit from an open directory; None if they inherit none."""
     try:
-        flags, project = _FSXATTR.unpack(fcntl.ioctl(directory, _FS_IOC_FSGETXATTR, bytes(_FSXATTR.size)))
+        flags, _, project, _ = _FSXATTR.unpack(fcntl.ioctl(directory, _FS_IOC_FSGETXATTR, bytes(_FSXATTR.size)))
     except OSError:
         return None
     return int(project) if flags & _PROJINHERIT else None

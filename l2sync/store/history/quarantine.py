@@ -22,7 +22,7 @@ from l2sync.store.fs.openat import (
     rename_beneath,
     sync_file_system,
 )
-from l2sync.store.fs.transit import Transit, is_transit, remove_own, remove_transit
+from l2sync.store.fs.transit import OtherProject, Transit, is_transit, join_project, remove_own, remove_transit
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.root.root_guard import pausing
 from l2sync.store.staging.aside import bring_aside, carry, make_directories, new_place, open_directory
@@ -107,12 +107,12 @@ def _rename_unused(child: bytes, directory: int, new: bytes, place: int) -> None
 
 def _copy_unused(child: bytes, directory: int, place: int) -> None:
     """As `_move_unused`, from another rename domain. It leaves the tree first, so that it does so in one step."""
+    join_project(child, directory, os.stat(child, dir_fd=directory, follow_symlinks=False))
     with Transit(directory) as transit:
         try:
             _rename_unused(child, directory, _LEAVING, transit.fd)
-        except CrossDevice:  # it belongs to another project than its directory
-            carry(child, directory, child, place)
-            return
+        except CrossDevice:
+            raise OtherProject from None
         try:
             carry(_LEAVING, transit.fd, child, place)
         except OSError:

@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Collection
 
-from l2sync.modtree import Entry, TreePath, may_follow, name
+from l2sync.modtree import Entry, TreePath, may_follow, name, parent
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.open_directories import Directories
@@ -19,9 +19,28 @@ from l2sync.store.history.versions import Versions, lying_aside
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.checked_directories import CheckedDirectories
-from l2sync.store.staging.swap import put_back
+from l2sync.store.staging.swap import DISPLACED, put_back
 
 from .finish_half_done import Finishing
+
+
+def return_displaced(index: Index, beneath: Beneath) -> set[TreePath]:
+    """Put files back whose successors had not got their paths yet, which a scan would take for deletions.
+
+    Returns their directories. Never raises OSError.
+    """
+    touched = set[TreePath]()
+    for system, batch, child, sig in lying_aside(beneath):
+        if not child.startswith(DISPLACED):
+            continue
+        wanted = {entry.path for entry in index.journal.entries([os.fsdecode(batch)]) if not entry.deleted}
+        paths = [path for path, _, one in index.signatures(wanted) if one and without_ctime(one) == without_ctime(sig)]
+        with contextlib.suppress(OSError), Directories(beneath, fixed=True) as directories:
+            if (path := next((path for path in paths if directories.stat(path) is None), None)) is not None:
+                with opened(system.open(STAGING_AREA + b"/" + batch, DIRECTORY)) as area:
+                    put_back(child, area, name(path), CheckedDirectories(directories, index.row).enter_for(path))
+                touched.add(parent(path))
+    return touched
 
 
 def give_back(index: Index, beneath: Beneath, versions: Versions) -> None:

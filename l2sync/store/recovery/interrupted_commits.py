@@ -9,7 +9,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.versions import Versions
 from l2sync.store.index.index import Index
 
-from .adopt import adopt, give_back
+from .adopt import adopt, give_back, return_displaced
 from .strays import check_replaced, rescue
 from .transits import clear_transits
 
@@ -33,9 +33,10 @@ class InterruptedCommits:
         Returns the labels of the batches whose staged files must be left alone.
         """
         self._index.journal.keep()
+        touched = return_displaced(self._index, beneath)
         give_back(self._index, beneath, self._versions)
         left = self.rescue(beneath)
-        touched = clear_transits(self._index, beneath, self._versions)
+        touched |= clear_transits(self._index, beneath, self._versions)
         self._adopted += adopt(self._index, beneath, touched=touched)
         return left
 

@@ -9,6 +9,7 @@ When that is undone, only the agent's own unused file is dropped. Any other gets
 copy, or else a *stray*: it gets a name in the staging area that no clean-up removes, and ends in `.l2sync/aside`.
 
 Where a rename between the staging area and the directory fails with EXDEV, the same happens in a `Transit` directory.
+Where names can't be exchanged, the old file is moved away first. No rename or unlink ever hits a name that users write.
 """
 
 from __future__ import annotations
@@ -20,7 +21,6 @@ import secrets
 import stat
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from functools import partial
 from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path, has_copy_name
@@ -30,10 +30,17 @@ from l2sync.store.fs.copy_area import has_child, rescue_as_copy
 from l2sync.store.fs.file_guard import FileGuard
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.in_use import InUse, check_all_unused, check_moved_unused, check_unused, has_writer
-from l2sync.store.fs.openat import NO_RENAME_FLAGS, RENAME_EXCHANGE, RENAME_NOREPLACE, CrossDevice, rename_beneath
+from l2sync.store.fs.libc import is_fuse
+from l2sync.store.fs.openat import (
+    CONTENDED,
+    NO_RENAME_FLAGS,
+    RENAME_EXCHANGE,
+    RENAME_NOREPLACE,
+    CrossDevice,
+    rename_beneath,
+)
 from l2sync.store.fs.stat import signature, without_ctime
-from l2sync.store.fs.statx import refresh_status
-from l2sync.store.fs.transit import Transit
+from l2sync.store.fs.transit import OtherProject, Transit, join_project
 
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
@@ -42,6 +49,8 @@ PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""
 STRAY = b"stray-"
 """Begins the name of a stray."""
+DISPLACED = b"old-"
+"""Begins the name of a file that has left its path before its successor got there."""
 _SPARE = b"taken"
 
 Keep: TypeAlias = Callable[[bytes, int], bool]
@@ -230,11 +239,13 @@ def _put_from(
         watch(staged, transit.fd)
     if old is not None:  # the copy may have taken long
         check_unused(child, directory, old.status)
+        join_project(child, directory, old.status)
     if _replace(staged, transit.fd, child, directory, old, keep, freeing):
         return status
-    # The old file belongs to another project than its own directory, so it can't be exchanged even from here.
-    if old is None or not _put_over(staged, transit.fd, child, directory, old, keep):
+    if old is None:
         raise CrossDevice(os.fsdecode(child))
+    if not _replace_in_steps(staged, transit.fd, child, directory, old, keep):
+        raise OtherProject
     return status
 
 
@@ -250,7 +261,7 @@ def _replace(
     """As `move`, by renames only. Returns False at EXDEV."""
     if old is None:
         try:
-            rename_beneath(staged, area, child, directory, RENAME_NOREPLACE)
+            rename_beneath(staged, area, child, directory, RENAME_NOREPLACE | CONTENDED)
         except FileExistsError as error:
             raise Raced from error
         except CrossDevice:
@@ -266,15 +277,16 @@ def _replace(
         except OSError as error:
             if error.errno not in NO_RENAME_FLAGS:
                 raise
-            return _put_over(staged, area, child, directory, old, keep)
-        try:
-            _check_moved(staged, area, old)
-            dispose(staged, area, old.status, keep, freeing)
-        except (OSError, Raced):
-            exchanged = Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status), guard.is_intact)
-            _give_back(staged, area, child, directory, exchanged)
-            raise
-    return True
+        else:
+            try:
+                _check_moved(staged, area, old)
+                dispose(staged, area, old.status, keep, freeing)
+            except (OSError, Raced):
+                exchanged = Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status), guard.is_intact)
+                _give_back(staged, area, child, directory, exchanged)
+                raise
+            return True
+    return _replace_in_steps(staged, area, child, directory, old, keep)
 
 
 def take(
@@ -292,28 +304,16 @@ def take(
     with _guarding(child, directory, expected) as old:
         if _take_into(child, directory, spare, area, old, keep, freeing):
             return
-        try:
-            transit = Transit(directory)
-        except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # a full project must not stop a deletion
-                raise
-        else:
-            with transit:
-                if _take_into(child, directory, _SPARE, transit.fd, old, keep, freeing):
-                    return
-        old.judge(child, directory)
-        if keep is not None and not is_diverted(expected):
-            keep = partial(_keep_in_place, keep, old)
-        dispose(child, directory, expected, keep)
-
-
-def _keep_in_place(keep: Keep, old: _Old, child: bytes, directory: int) -> bool:
-    """Keep a file that still has its name. If it is to be removed instead, check it again: a copy may take long."""
-    if keep(child, directory):
-        return True
-    check_unused(child, directory, old.status)
-    old.judge(child, directory)
-    return False
+        join_project(child, directory, expected)
+        with contextlib.ExitStack() as stack:
+            try:
+                spare, area = _SPARE, stack.enter_context(Transit(directory)).fd
+            except OSError as error:
+                if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # a full project must not stop a deletion
+                    raise
+                spare, area = _copy_name(child, expected), directory
+            if not _take_into(child, directory, spare, area, old, keep, freeing):
+                raise OtherProject
 
 
 def _take_into(
@@ -390,6 +390,10 @@ def _return(spare: bytes, area: int, child: bytes, directory: int) -> None:
 
 def _move_whole(spare: bytes, area: int, child: bytes, directory: int) -> None:
     """Move a user's file to a free name. Raises Raced; OSError, also if that has only made an outdated copy."""
+    if is_fuse(directory) and has_writer(spare, area):  # under a new name, its writer might go unseen
+        with contextlib.suppress(FileExistsError):
+            os.link(spare, child, src_dir_fd=area, dst_dir_fd=directory, follow_symlinks=False)
+        raise OSError(errno.EBUSY, "it was opened during the commit")
     if move(spare, area, child, same_place(directory), None) is not None and has_child(area, spare):
         raise OSError(errno.EXDEV, "only a copy of it could be put back")
 
@@ -482,69 +486,43 @@ def _was_used(staged: bytes, area: int, ours: Exchanged) -> bool:
         return True
 
 
+def _copy_name(child: bytes, status: os.stat_result) -> bytes:
+    """An unused name of a conflict copy, under which a file is safe in the tree."""
+    version = (status.st_ino, status.st_ctime_ns)
+    return conflict_path(Entry(path=TreePath(child), kind=Kind.FILE, mtime_ns=status.st_mtime_ns, dot=version))
+
+
 def _put_beside(aside: bytes, area: int, child: bytes, directory: int) -> None:
     """Put a file back as a conflict copy, because another one has its name."""
-    status = os.stat(aside, dir_fd=area, follow_symlinks=False)
-    version = (status.st_ino, status.st_ctime_ns)
-    copy = conflict_path(Entry(path=TreePath(child), kind=Kind.FILE, mtime_ns=status.st_mtime_ns, dot=version))
+    copy = _copy_name(child, os.stat(aside, dir_fd=area, follow_symlinks=False))
     try:
         rescue_as_copy(aside, area, copy, directory)
     except CrossDevice:
         _move_whole(aside, area, copy, directory)
 
 
-def _put_over(staged: bytes, area: int, child: bytes, directory: int, old: _Old, keep: Keep | None) -> bool:
-    """Replace a file without an exchange. What a user saves after the check is lost. Returns False at EXDEV."""
-    expected, new = old.status, os.stat(staged, dir_fd=area, follow_symlinks=False)
+def _replace_in_steps(staged: bytes, area: int, child: bytes, directory: int, old: _Old, keep: Keep | None) -> bool:
+    """Replace a file without an exchange. Its path is missing for a moment (decision 156). Returns False at EXDEV."""
     old.judge(child, directory)
-    if (is_directory := stat.S_ISDIR(expected.st_mode)) != stat.S_ISDIR(new.st_mode):
-        dispose(child, directory, expected, keep)
+    if stat.S_ISDIR(old.status.st_mode):
+        os.rmdir(child, dir_fd=directory)
         return _replace(staged, area, child, directory, None, None, None)
-    # A second name holds the file that is to be kept, so that the path is never missing.
-    spare, linked = b"old-" + staged[:64], keep is not None and not is_directory and expected.st_nlink == 1
-    if linked:
-        _link_or_copy(child, directory, spare, area, expected)
+    # A conflict copy's area is no staging area, and the next start would not look there.
+    spare = _copy_name(child, old.status) if has_copy_name(staged) else DISPLACED + staged[:64]
+    if not _move_checked(child, directory, spare, area, old):
+        return False
+    is_placed = False
     try:
-        if linked:  # a copy may take long
-            check_unused(child, directory, expected)
-            old.judge(child, directory)
-        rename_beneath(staged, area, child, directory, 0)
-    except (OSError, Raced) as error:
-        if linked:
-            os.unlink(spare, dir_fd=area)
-        if isinstance(error, CrossDevice):
-            return False
-        raise
-    if linked:
+        is_placed = _replace(staged, area, child, directory, None, None, None)
+    finally:
+        if not is_placed:
+            put_back(spare, area, child, directory)
+    if is_placed:
         try:
-            _unshare(spare, area)
-            dispose(spare, area, expected, keep)
-        except OSError:
-            rename_beneath(spare, area, child, directory, 0)
-            raise
-    return True
-
-
-def _link_or_copy(child: bytes, directory: int, spare: bytes, area: int, expected: os.stat_result) -> None:
-    with FileHandle(child, directory) as held:
-        if not os.path.samestat(held.status, expected):
-            raise Raced
-        try:
-            held.link(spare, area)
-        except OSError:  # another rename domain, or a file system without hard links
-            Copy(spare, area).make_from(held)
-
-
-def _unshare(spare: bytes, area: int) -> None:
-    """Replace a file by a copy if it still shows another name, since such a file is not kept.
-
-    NFS and FUSE give a hidden name to a replaced file that is open.
-    """
-    refresh_status(spare, area)
-    with FileHandle(spare, area) as held:
-        if held.status.st_nlink > 1:
-            Copy(PARTIAL, area).make_from(held)
-            rename_beneath(PARTIAL, area, spare, area, 0)
+            dispose(spare, area, old.status, keep)
+        except OSError:  # it can't be kept, and users may have written to the new file by now
+            put_back(spare, area, child, directory)
+    return is_placed
 
 
 def _move_checked(child: bytes, directory: int, spare: bytes, area: int, old: _Old) -> bool:
@@ -569,7 +547,7 @@ def _move_checked(child: bytes, directory: int, spare: bytes, area: int, old: _O
 def _check_moved(spare: bytes, area: int, old: _Old) -> None:
     """Raise Raced or InUse unless a file that has lost its name is the expected one, and can't be written any more."""
     judge(spare, area, old.status)  # before it is opened: it may be a device
-    check_moved_unused(spare, area, old.status)
+    (check_unused if has_copy_name(spare) else check_moved_unused)(spare, area, old.status)
     old.judge(spare, area)  # a writer may have written and closed it just before that test
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import itertools
 import os
 import shutil
@@ -10,6 +11,7 @@ import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import IO
 
 import msgspec
 import pytest
@@ -18,8 +20,7 @@ from l2sync.modtree import TreePath, conflict_path
 from l2sync.store import TreeOptions
 from l2sync.store.commit import hidden_directories
 from l2sync.store.fs import transit
-from l2sync.store.fs.copy import Copy
-from l2sync.store.fs.file_handle import FileHandle
+from l2sync.store.fs.libc import libc
 from l2sync.store.staging import swap
 from tests.rig.file_systems import KINDS, mounted
 from tests.rig.replica import Replica, differences
@@ -145,65 +146,102 @@ def test_files_from_before_the_project_are_replaced_and_removed(site: Callable[.
     for name in "fg":
         (s.here / name).write_text(name)
     s.sync()
-    for path in (s.there, s.b.root / ".l2sync/staging"):
-        run("xfs_io", "-c", f"chproj {next(_numbers)}", "-c", "chattr +P", path)
+    in_new_projects(s)
     (s.here / "f").write_text("edited")
     (s.here / "g").unlink()
     s.sync()
     assert kept(s.b) == {b"d/f": b"f", b"d/g": b"g"}
 
 
-@pytest.mark.parametrize("closes", [False, True])
-@pytest.mark.parametrize("option", ["keep_versions_ns", "keep_deleted_ns"])
-def test_a_file_that_is_opened_while_it_is_copied_to_the_versions_is_not_deleted(
-    site: Callable[..., Site], monkeypatch: pytest.MonkeyPatch, option: str, closes: bool
+def in_new_projects(s: Site) -> None:
+    """Give the directory and the staging area projects that their files don't have."""
+    for path in (s.there, s.b.root / ".l2sync/staging"):
+        run("xfs_io", "-c", f"chproj {next(_numbers)}", "-c", "chattr +P", path)
+
+
+def write_before_call(number: int, file: Path, how: str, patch: pytest.MonkeyPatch) -> list[IO[str]]:
+    """Let a user write just before the agent's n-th change of a name. The list then gets the user's file object."""
+    calls, writers = itertools.count(), []
+
+    def counted(real):
+        def call(*arguments, **options):
+            if next(calls) == number and not file.is_dir():
+                writers.append(writer := (file.with_name("f~") if how == "rename" else file).open("a"))
+                writer.write("the user's")  # buffered until it is closed
+                if how != "keep open":
+                    writer.close()
+                if how == "rename":
+                    os.rename(writer.name, file)
+            return real(*arguments, **options)
+
+        return call
+
+    for module, name in ((libc, "renameat2"), (os, "link"), (os, "unlink")):
+        patch.setattr(module, name, counted(getattr(module, name)))
+    return writers
+
+
+@pytest.mark.parametrize(("how", "keep_ns"), [("rename", DAY_NS), ("append", 0), ("keep open", 0)])
+@pytest.mark.parametrize(
+    ("case", "change"),
+    [
+        *(("no flags", change) for change in ("echo new >f", "rm f", "rm f; mkdir f", "rm f; ln -s g f", "mv f g")),
+        ("no flags, no file", "echo new >f"),
+        ("other project", "rm f"),
+        ("other project", "echo new >f"),
+        ("full project", "rm f"),
+    ],
+)
+def test_a_write_before_any_step_of_a_commit_stays(
+    site: Callable[..., Site], case: str, change: str, keep_ns: int, how: str
 ) -> None:
-    s = site("xfs", **{option: DAY_NS})
-    (s.here / "f").write_text("old")
+    def no_transit(name, *arguments, **options):
+        if os.fsencode(name).startswith(transit.PREFIX):
+            raise OSError(errno.EDQUOT, os.strerror(errno.EDQUOT))
+        mkdir(name, *arguments, **options)
+
+    mkdir = os.mkdir
+    for number in itertools.count():
+        s = site("xfs" if "project" in case else "bindfs", keep_versions_ns=keep_ns)
+        (s.here / ("other" if "no file" in case else "f")).write_text("old")
+        s.sync()
+        if "project" in case:
+            in_new_projects(s)
+        subprocess.run(change, shell=True, cwd=s.here, check=True)
+        with pytest.MonkeyPatch.context() as patch:
+            if case == "full project":
+                patch.setattr(os, "mkdir", no_transit)
+            writers = write_before_call(number, s.there / "f", how, patch)
+            s.b.mirror(s.a)
+        if not writers:
+            assert number > 0 and look(s.there) == look(s.here)
+            break
+        writers[0].close()
+        files = [*s.there.iterdir(), *(s.b.root.glob(".l2sync/aside/*/*") if how == "keep open" else ())]
+        assert any("the user's" in file.read_text() for file in files if file.is_file()), number
+
+
+def test_what_has_another_project_is_set_aside(site: Callable[..., Site]) -> None:
+    s = site("xfs")
+    make_old(s.here / "sub")
+    (s.here / "f").write_text("text")
     s.sync()
-    run("xfs_io", "-c", f"chproj {next(_numbers)}", "-c", "chattr +P", s.there)
-    private = next(_numbers)
-    for path in (s.b.root / ".l2sync/staging", s.b.root / ".l2sync/versions"):
-        path.mkdir(0o700, exist_ok=True)
-        run("xfs_io", "-c", f"chproj {private}", "-c", "chattr +P", path)
+    for path in (s.there, s.b.root / ".l2sync"):
+        run("xfs_io", "-c", f"chproj {next(_numbers)}", "-c", "chattr +P", path)
+    places, left = s.b.set_aside(b"d/sub", b"d/f")
+    assert left == {} and os.listdir(s.there) == []
+    assert look(places[0] / "d") == look(s.here)
+
+
+def test_a_file_that_no_rename_can_move_stays_with_a_remedy(site: Callable[..., Site]) -> None:
+    s = site("xfs")
+    (s.here / "f").write_text("old")
+    os.link(s.here / "f", s.here / "g")
+    s.sync()
+    in_new_projects(s)
     (s.here / "f").unlink()
-    make, writers = Copy.make, []
-
-    def copied(*arguments):
-        status = make(*arguments)
-        writers.append((s.there / "f").open("a"))
-        writers[0].write(" and more")  # buffered until it is closed
-        if closes:
-            writers[0].close()
-        return status
-
-    monkeypatch.setattr(Copy, "make", copied)
-    s.b.mirror(s.a)
-    writers[0].close()
-    assert ((s.there / "f").read_text(), kept(s.b)) == ("old and more", {})
-
-
-@pytest.mark.parametrize("closes", [False, True])
-def test_a_file_that_is_opened_while_it_is_kept_is_not_replaced_without_an_exchange(
-    site: Callable[..., Site], monkeypatch: pytest.MonkeyPatch, closes: bool
-) -> None:
-    s = site("bindfs", keep_versions_ns=DAY_NS)
-    (s.here / "f").write_text("old")
-    s.sync()
-    (s.here / "f").write_text("new content")
-    link, writers = FileHandle.link, []
-
-    def linked(*arguments):
-        link(*arguments)
-        writers.append((s.there / "f").open("a"))
-        writers[0].write(" and more")  # buffered until it is closed
-        if closes:
-            writers[0].close()
-
-    monkeypatch.setattr(FileHandle, "link", linked)
-    s.b.mirror(s.a)
-    writers[0].close()
-    assert (s.there / "f").read_text() == "old and more"
+    assert "chattr -p" in s.b.mirror(s.a).failed[b"d/f"]
+    assert sorted(os.listdir(s.there)) == ["f", "g"]
 
 
 def test_an_open_file_that_only_a_copy_can_bring_back_is_set_aside(
@@ -364,10 +402,13 @@ def test_a_kill_at_any_step_leaves_old_or_new_and_no_stray(site: Callable[..., S
         (s.here / "deleted").unlink()
         new = look(s.here)
         killed = killed_at(step, s)
-        for name in old:
-            assert look(s.there).get(name) in (old[name], new.get(name)), step
+        after_kill = look(s.there)
         s.a.open()
         s.b.open()
+        for name in old:
+            assert look(s.there).get(name) in (old[name], new.get(name)), step
+            is_between_renames = kind == "bindfs" and name not in after_kill
+            assert is_between_renames or after_kill.get(name) in (old[name], new.get(name)), step
         assert set(os.listdir(s.there)) <= old.keys(), step
         assert s.b.scan() == [], step
         result = s.b.receive(s.a, [s.a.entries[TreePath(path)] for path in (b"d", b"d/deleted", b"d/edited")])
