@@ -30,3 +30,6 @@ def _found(config: Config) -> Iterator[tuple[str, str, str]]:
     for number, tree in enumerate(config.trees, 1):
         if reason := size_warning(tree.keep_versions_size):
             yield f"tree[{number}].keep_versions_size", reason, "add a unit: B, K, M, G or T"
+        if tree.max_conflicts is not None and not tree.keep_versions_days:
+            reason = "the conflict copies beyond this number are deleted for good, since no versions are kept"
+            yield f"tree[{number}].max_conflicts", reason, "set keep_versions_days, or remove this key"

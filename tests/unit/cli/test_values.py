@@ -201,3 +201,9 @@ def test_a_queue_with_a_similar_name_is_named(agent: FakeAgent, l2sync: Run) -> 
     status, _, err = l2sync("queue", "send", "Jobs", "x")
     assert status == 0 and "'Jobs' and 'jobs' are different queues" in err
     assert "' mail' begins or ends with a space" in l2sync("queue", "send", " mail", "x")[2]
+
+
+def test_a_limit_of_conflict_copies_without_kept_versions_gets_a_warning() -> None:
+    (warning,) = ambiguities(parse_config(CONFIG + "max_conflicts = 10", "f.toml"))
+    assert "deleted for good" in warning.reason
+    assert ambiguities(parse_config(CONFIG + "max_conflicts = 10\nkeep_versions_days = 1", "f.toml")) == []
