@@ -64,6 +64,7 @@ from .history.local import LocalHistory
 from .history.presence import Presence
 from .host.attendance import Attendance
 from .host.coalesced_timers import CoalescedTimers
+from .host.intended_roots import apply_intended_root
 from .host.join_marks import load_join_mark, save_join_mark
 from .host.key_steps import KEY_STEPS, KeySteps
 from .host.node_ids import BANS, NODES, bans_at_start, load_registry
@@ -334,7 +335,7 @@ async def _open_index(config: Config, tree: TreeSection, state_dir: Path, worker
     try:
         os.makedirs(state_dir / "trees", mode=0o700, exist_ok=True)
         at_work = CrashMarker(state_dir / "trees" / f"{tree.name}.atwork")
-        options = await worker.run(partial(options_on_host, config, tree))
+        options = await worker.run(partial(_prepare_opening, config, tree))
         opening = partial(open_tree, tree, state_dir, config.node.name, at_work.suspicion, options)
         store, setup = await worker.run(partial(at_work.do, Work.READ_INDEX, opening))
         setup = await worker.run(partial(_with_join_mark, config, store, setup))
@@ -346,6 +347,11 @@ async def _open_index(config: Config, tree: TreeSection, state_dir: Path, worker
         fault = Fault(config.file, "node.state_dir", f"the index of {tree.name}: {error}", _REMEDY)
         raise ConfigError([fault]) from error
     return _OpenTree(tree, store, worker, at_work, setup)
+
+
+def _prepare_opening(config: Config, tree: TreeSection) -> TreeOptions:
+    apply_intended_root(config, tree)
+    return options_on_host(config, tree)
 
 
 def _with_join_mark(config: Config, store: TreeStore, setup: TreeSetup) -> TreeSetup:

@@ -86,6 +86,16 @@ class IntendedRoot:
             return RootId(0, 0, 0, 0) if os.listdir(root) else RootId.of(root, 0)
 
 
+def expect_root(config: Config, tree: TreeSection, root: RootId) -> None:
+    """Make the index of a new tree, for this directory and no other. Raises OSError, sqlite3.Error."""
+    by_name = tree.owners == "name"
+    place = index_place(Path(config.node.state_dir), tree.name, by_name)
+    for directory in (Path(config.node.state_dir), place.parent):
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with closing(open_index(place, by_name, None)) as index, closing(RootGuard(Path(tree.path), index)) as guard:
+        guard.expect(root)
+
+
 def reset_state(config: Config, tree: TreeSection, root: IntendedRoot | None = None) -> None:
     """Have the agent take a tree as new, even if its name or its root was in use. Raises OSError, sqlite3.Error.
 
@@ -94,17 +104,11 @@ def reset_state(config: Config, tree: TreeSection, root: IntendedRoot | None = N
     retire_state(config, tree.name)
     by_name = tree.owners == "name"
     place = index_place(Path(config.node.state_dir), tree.name, by_name)
-    is_marked = has_marker(tree.path)
     if root is not None:
-        for directory in (Path(config.node.state_dir), place.parent):
-            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    elif not is_marked or not place.parent.is_dir():
+        expect_root(config, tree, root.identity())
+    if not has_marker(tree.path) or not place.parent.is_dir():
         return
     with closing(open_index(place, by_name, None)) as index, closing(RootGuard(Path(tree.path), index)) as guard:
-        if root is not None:
-            guard.expect(root.identity())
-        if not is_marked:
-            return
         if any(was_unprivileged(_retired(config, tree.name) / old.name) for old in _indexes(config, tree.name)):
             record_unprivileged(index)
         # With the marker of another index, the tree would count as one that has lost its state, and not join.

@@ -55,8 +55,10 @@ def identity_faults(config: Config) -> Iterator[Fault]:
 def options_on_host(config: Config, tree: TreeSection) -> TreeOptions:
     """The settings for a tree's store, with the agent's own files withheld if the tree would sync them."""
     options, found = tree_options(tree), _identity_files(config, tree)
-    # Never the mark of an invitation: on another host, it would make a member join again.
-    own = [path for path in found if path in _own(config)] + synced(tree, [f"{config.file}.invited"])
+    # Never the notes of `init`: on another host, they would make a member join again, or pause a new tree.
+    own = [path for path in found if path in _own(config)] + synced(
+        tree, [f"{config.file}.invited", f"{config.file}.roots"]
+    )
     root = os.path.realpath(tree.path)
     options = replace(options, withheld=tuple(TreePath(os.fsencode(os.path.relpath(_place(one), root))) for one in own))
     return replace(options, warnings=(f"{_warning(config, found)}; {_DECIDE}",)) if found else options

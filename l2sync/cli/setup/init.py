@@ -21,11 +21,13 @@ from l2sync.agent.config.file import ClusterSection, Config, TreeSection, load_c
 from l2sync.agent.config.home_paths import expand_home
 from l2sync.agent.config.host_identity import identity_faults
 from l2sync.agent.config.root_attributes import root_attributes
+from l2sync.agent.host.intended_roots import save_intended_roots
 from l2sync.agent.host.join_marks import clear_invited, is_joining, join_file, mark_invited
 from l2sync.agent.host.key_file import read_keys, write_key
 from l2sync.agent.host.key_steps import load_steps
 from l2sync.agent.host.passed_socket import APPLY_COMMAND
 from l2sync.agent.preview import has_index
+from l2sync.agent.tree_state import IntendedRoot
 from l2sync.base.peer_address import DEFAULT_UDP_PORT
 from l2sync.cli.base.changes import note_change, say_changed, say_if_unchanged
 from l2sync.cli.base.exit_codes import Code, Failure
@@ -191,6 +193,7 @@ def _set_up(
 ) -> None:
     """Change the host. Raises Failure."""
     config, invited = setup.config, invitation is not None
+    roots = _find_roots(config)
     wrote_key = _write_files(setup, invitation, start=start, ask=ask, timeout_s=timeout_s)
     new_cluster = wrote_key and not invited
     # A hardened service could not write to a corrected path.
@@ -199,6 +202,7 @@ def _set_up(
         say_changed(f"wrote {DROP_IN}")
     if start or invited:
         _prepare_roots(config, invitation, new_cluster)
+    _note_roots(config, roots, is_new=setup.text is not None)
     if not start:
         prepare_socket(config)
         _warn(config)
@@ -251,6 +255,25 @@ def _prepare_roots(config: Config, invitation: Invitation | None, new_cluster: b
             prepare_root(tree, roots.get(tree.name), joining=not new_cluster)
             if root_attributes(tree) != before:
                 note_change()
+
+
+def _find_roots(config: Config) -> dict[str, IntendedRoot]:
+    """The trees' directories by their paths, before a preview shows them."""
+    roots = {}
+    for tree in config.trees:
+        with contextlib.suppress(OSError):  # the check names a root that can't be opened
+            roots[tree.path] = IntendedRoot(tree.path)
+    return roots
+
+
+def _note_roots(config: Config, roots: dict[str, IntendedRoot], is_new: bool) -> None:
+    """Keep users from replacing the new trees' roots before the agent's first start. Raises Failure."""
+    new = {tree.path: roots[tree.path] for tree in config.trees if tree.path in roots and not has_index(config, tree)}
+    try:
+        with _writing(file := Path(config.file)):
+            save_intended_roots(file, new, is_new)
+    except ConfigError as error:
+        raise Failure(error.lines, Code.CONFIG) from None
 
 
 def _mark_joining(config: Config, invited: bool, anew: bool) -> None:
