@@ -28,6 +28,7 @@ from tests.rig.simulated_segment import Rules
 from tests.rig.world import SECOND, Host, World
 
 from .linked import LinkedWorld
+from .test_one_way_trees import directed
 from .test_world import contents, settled
 
 
@@ -413,8 +414,11 @@ def test_a_deletion_that_only_an_absent_host_knows_holds_when_that_returns(known
     assert [set(host.disk.aside) for host in world.hosts] == [set(), brought, brought]
 
 
-def test_a_revoked_file_is_kept_although_its_finder_never_returns() -> None:
+@pytest.mark.parametrize("direction", ["both", "receive"])
+def test_a_revoked_file_is_kept_although_its_finder_never_returns(direction: Direction) -> None:
     world, deleter, new = seed_and_absent_deleter("nothing", renames=False)
+    directed(world, world.hosts[1], direction)
+    settled(world)
     stop(world, new)
     world.start(deleter)
     settled(world)

@@ -80,9 +80,7 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
 
 def _superseding(shared: SharedTree, entries: Iterable[Entry]) -> list[Entry]:
     """Those of another node's entries for which what stands at their paths goes aside."""
-    if shared.receives_only:
-        return []
-    is_new = shared.first_merge is not None or _has_lost_state(shared)
+    is_new = not shared.receives_only and (shared.first_merge is not None or _has_lost_state(shared))
     listed = PackedEntries.of(entries)
     deleted = listed.packed().deleted_paths()
     authors = zip(deleted, inspect_entries(packed_at(shared.tree, deleted))[3], strict=True)
@@ -98,6 +96,8 @@ def _has_lost_state(shared: SharedTree) -> bool:
 
 
 def _goes_aside(shared: SharedTree, mine: Entry, theirs: Entry) -> bool:
+    if shared.receives_only:  # it has found nothing itself, but may have the last copy
+        return mine.kind is not Kind.DIR and is_revoked(mine, theirs)
     if _defers(shared, mine):
         return is_obsolete(mine, theirs)
     if mine.kind is Kind.DIR and _has_lost_state(shared) and not theirs.found and is_obsolete(mine, theirs):
