@@ -18,6 +18,7 @@ from .commit.outcomes import CommitResult
 from .commit.outdated_files import OutdatedFiles
 from .commit.unclosed_directories import UnclosedDirectories
 from .commit.unplaced_files import UnplacedFiles
+from .commit.unsynced_entries import Restrictions
 from .commit.waiting_paths import WaitingPaths
 from .fs.open_directories import Directories
 from .fs.timestamp_granularity import flag_if_racy
@@ -74,6 +75,7 @@ class Batches:
         self.reservations = Reservations(guard.root, index, self._staged, self._reusable_staging, versions)
         self.unclosed = UnclosedDirectories(index)
         self.unplaced = UnplacedFiles(index)
+        self.restrictions = Restrictions()
         self._outdated = BoundedDict[int, OutdatedFiles](_MAX_SESSIONS)
         """By the origin's session. In its next one, the origin may have lost a version in a rollback."""
         self.waiting = WaitingPaths(index)
@@ -181,7 +183,19 @@ class Batches:
                 rules, note, scans, own = self._ignore, self._guard.note, self._scans, self.arrivals
                 index, freeing, unplaced = self._index, self.freeing, self.unplaced
                 applier = Applier(
-                    beneath, index, rules, special, batch, note, outdated, own, keeping, freeing, scans, unplaced
+                    beneath,
+                    index,
+                    rules,
+                    special,
+                    batch,
+                    note,
+                    outdated,
+                    own,
+                    keeping,
+                    freeing,
+                    scans,
+                    unplaced,
+                    self.restrictions,
                 )
                 result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
             refreshed = applier.refreshed

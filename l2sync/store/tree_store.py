@@ -395,7 +395,7 @@ class TreeStore:
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the tree as a whole. Any thread."""
         notes = self.notes + self.options.warnings + self._access.notes
-        return notes + self.ignore_rules.warnings + self._databases.warnings
+        return notes + self.ignore_rules.warnings + self._databases.warnings + self._batches.restrictions.warnings
 
     @property
     def room(self) -> tuple[int, int]:

@@ -60,6 +60,7 @@ from .step_plan import StepPlan
 from .touched_directories import TouchedDirectories
 from .unplaced_files import KeptNames, UnplacedFiles
 from .unshare import SharedInodes
+from .unsynced_entries import Restrictions, UnsyncedEntries
 
 _UNLINKED = b""
 """Stands for the staged name of a follower whose leader can't be linked into the staging area."""
@@ -86,6 +87,7 @@ class Applier:
         freeing: DeferredFree | None,
         scans: ScanSession,
         unplaced: UnplacedFiles,
+        restricted: Restrictions,
     ) -> None:
         self._unplaced = unplaced
         self._receive, self._reported = scans.receive, ReportedPaths() if scans.receive else scans.seen
@@ -98,6 +100,7 @@ class Applier:
         self._special = special
         self._batch = batch
         self._directories = Directories(beneath, fixed=True)
+        self._unsynced = UnsyncedEntries(beneath, index, self._directories, ignore, special, scans.receive, restricted)
         self.known: dict[TreePath, Row] = {}
         """The rows that the index has of the targets' paths and of the directories above them."""
         self.outcomes = Outcomes(beneath, self.known, note, scans)
@@ -132,6 +135,7 @@ class Applier:
             partial(_standing, self._ended, self._new_files),  # a bound method would make a reference cycle
             self._ignore,
             self._special,
+            self._unsynced,
         )
         self._sources = ContentSources(
             self._batch, self._index, self._directories, self._jobs, self._links, self._writes

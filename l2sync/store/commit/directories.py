@@ -7,6 +7,7 @@ import errno
 import os
 import stat
 from collections.abc import Callable, Iterator, Mapping
+from functools import cached_property
 
 import msgspec
 
@@ -36,6 +37,7 @@ from .expendable import clear
 from .in_place import InPlace
 from .job import Job
 from .touched_directories import FOR_ALL
+from .unsynced_entries import Opening, UnsyncedEntries
 
 NOT_EMPTY = (errno.ENOTEMPTY, errno.EEXIST)
 """Errors of removing or replacing a directory that isn't empty."""
@@ -44,6 +46,7 @@ _Filter = Callable[[TreePath, os.stat_result], bool]
 _ADVICE = "or set owner and mode by hand"
 _HOLDS_MORE = f"it contains files that are not synced or don't belong to its new owner: move them, {_ADVICE}"
 _LOST = "it has lost a conflict, and stays closed while {} is not synced: make that private, move it, " + _ADVICE
+_WOULD_SHOW = "it would show {}, which is not synced: move that out, or change the directory's rights by hand"
 
 
 class Unsynced(Exception):
@@ -63,7 +66,9 @@ class CommitDirectories:
         ended: Callable[[], set[TreePath]],
         ignore: IgnoreMatcher,
         special: bool,
+        unsynced: UnsyncedEntries,
     ) -> None:
+        self._unsynced = unsynced
         self._beneath = beneath
         self._index = index
         self._batch = batch
@@ -71,12 +76,16 @@ class CommitDirectories:
         self._ended = ended
         self._ignore = ignore
         self._special = special
-        changing = [path for path, job in jobs.items() if job.entry.kind is Kind.DIR]
-        self._inplace = InPlace(index, changing, {path: job.entry for path, job in jobs.items()})
+        self._changing = [path for path, job in jobs.items() if job.entry.kind is Kind.DIR]
+        self._inplace = InPlace(index, self._changing, {path: job.entry for path, job in jobs.items()})
         self._unclosed: dict[TreePath, tuple[Access, Access]] = {}
         """The directories that may yet admit a user whom they are to keep out: their new and former permissions."""
         self.suspended: dict[TreePath, Entry] = {}
         """The directories that wait for one of those, with their former attributes."""
+        self._pending: dict[TreePath, Access] = {}
+        """The permissions that those are to get."""
+        self._narrowed: dict[TreePath, Access] = {}
+        """The directories that `narrow` has changed, with their former permissions."""
         self._opened: dict[TreePath, Access] = {}
         """The directories that the commit has opened, with their former permissions."""
 
@@ -147,7 +156,7 @@ class CommitDirectories:
             final = dict(xattrs.kept(entry.xattrs)).get(ACCESS_ACL, b"")
             is_final = Access.read(directory, xattrs).acl == final
             restrict(directory, now.mode if is_final else without_mask(now.mode, entry.mode, final), None)
-        job.narrowed = os.fstat(directory)
+        job.narrowed, self._narrowed[job.path] = os.fstat(directory), former
 
     def finish(self, job: Job, check: Callable[[], None]) -> bool:
         """Set the attributes of a directory, after everything is put into it. Raises Unsynced, too.
@@ -186,12 +195,15 @@ class CommitDirectories:
                     self._check_indexed(job.before, entry, status)
                 if not self._inplace.directory(entry, before) and self._holds_more(job, directory):
                     raise Unsynced(_HOLDS_MORE)
+                if is_opened:
+                    self._protect_unsynced(before, entry)
             widens = is_opened or grants_more(Access.of(before), Access.of(entry))
             if widens and (above := self._exposed_by(job.path, Access.of(entry))) is not None:
                 if is_suspended:
                     raise Unsynced(f"it is not opened to more users until {display_path(above)} is closed")
                 self._give(job, self._interim(entry), directory)
                 job.narrowed, self.suspended[job.path] = os.fstat(directory), before
+                self._pending[job.path] = Access.of(entry)
                 return False
             self._give(job, entry, directory)
         except (Unsynced, OSError, ValueError, OverflowError):
@@ -203,6 +215,20 @@ class CommitDirectories:
         if is_opened:
             self._opened[job.path] = Access.of(before)
         return True
+
+    def _protect_unsynced(self, old: Entry, new: Entry) -> None:
+        """Keep an opening from showing what only this host has. A directory above does the same when it opens."""
+        above = frozenset(self._narrowed.get(path) or self._access(path) for path in ancestors(new.path))
+        if (shown := self._unsynced.protect(Opening(old, new, above), self._placed, self._pending)) is not None:
+            raise Unsynced(_WOULD_SHOW.format(display_path(shown)))
+
+    @cached_property
+    def _placed(self) -> set[TreePath]:
+        """The commit's directories, and the files that it has put in place before it finishes those."""
+        return self._ended().union(self._changing)
+
+    def _access(self, path: TreePath) -> Access:
+        return Access.read(self._directories.get(path), self._beneath.system(path).xattrs)
 
     def _exposed_by(self, path: TreePath, access: Access) -> TreePath | None:
         """A directory above that still lets a user get to these permissions, and is to keep him out."""
@@ -216,7 +242,7 @@ class CommitDirectories:
         above = list(ancestors(before.path))
         if self._opened.keys().isdisjoint(above):
             return False
-        now = [Access.read(self._directories.get(one), self._beneath.system(one).xattrs) for one in above]
+        now = [self._access(one) for one in above]
         former = [self._opened.get(one, access) for one, access in zip(above, now, strict=True)]
         return opened_level(former, now, Access.of(before)) is not None
 
