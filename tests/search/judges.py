@@ -235,7 +235,7 @@ class Outcome(Judge):
         for path, state in view.items():
             if is_copy(path):
                 continue
-            acts = [act for act in self.record.by_path[path] if act.after and self._gives(path, act.after, state)]
+            acts = [act for act in self.record.by_path[path] if act.after and self._explains(act, state)]
             replacers = [list(filter(self._stands, self.record.replacers(act))) for act in acts]
             if state.kind == "dir" and self._kept_for_content(path):
                 gave_way = [act for act in self.record.by_path[path] if _as_directory(act.after) == state]
@@ -279,6 +279,20 @@ class Outcome(Judge):
         is_disputed = any(one.host != other.host and one.after != other.after for one in closings for other in closings)
         return is_private and was_closed and (is_disputed or 1 < len(directories) < len(states))
 
+    def _explains(self, act: Act, state: State) -> bool:
+        """Whether a state is an act's, or that narrowed in a conflict which its user had not seen (decision 16)."""
+        if self._gives(act.path, act.after, state):
+            return True
+        if state.secret is None or state.secret != act.after.secret:
+            return False
+        files = [one for one in self.record.by_path[act.path] if one.after and one.after.kind == state.kind]
+        unseen = [one for one in files if not act.follows(one)]
+        limits = {one.after for one in files if any(map(one.is_concurrent, unseen))}
+        results = {act.after}
+        for _ in limits:
+            results |= {_narrowed(one, limit) for one in results for limit in limits}
+        return any(self._gives(act.path, one, state) for one in results)
+
     def _gives(self, path: str, written: State, state: State) -> bool:
         """Whether a state is what a user wrote, or that restricted: to its owner, or to root if he was kept out."""
         if state == written or state.secret is None:
@@ -320,6 +334,16 @@ class Outcome(Judge):
         if not self._contested.isdisjoint(removals):
             return True
         return any(brought or has_copy or removal.is_concurrent(act) for removal in removals for act in inside)
+
+
+def _narrowed(file: State, limit: State) -> State:
+    """A file within another version's mode. A public one takes that version's owners, if its readers need them."""
+    narrower = file._replace(mode=file.mode & (limit.mode | 0o700))
+    if limit.uid in (0, file.uid) and (limit.gid == file.gid or not limit.mode & 0o077):
+        return narrower
+    if file.mode & ~limit.mode & 0o004 and (file.uid == limit.uid or same_content(file, limit)):
+        return narrower._replace(uid=limit.uid, gid=limit.gid)
+    return file
 
 
 def _as_directory(state: State | None) -> State | None:

@@ -6,8 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from tests.search.disk import State
-from tests.search.judges import Loss
+from tests.search.judges import Loss, Outcome
 from tests.search.record import ROLLED_BACK, Record
+from tests.search.scenario import Scenario
 
 FILE = State("file", "x/20000", 0o644, 0, 0, 5)
 
@@ -25,3 +26,22 @@ def test_a_rename_that_a_rollback_destroys_leaves_its_file(left, is_lost):
     counters = {name: Counter() for name in ("exempt", "excused", "judged")}
     Loss(SimpleNamespace(record=record, fail=lambda _, fault: faults.append(fault), **counters)).converged()
     assert bool(faults) == is_lost
+
+
+@pytest.mark.parametrize(
+    ("is_seen", "mode", "is_legal"), [(False, 0o640, True), (True, 0o640, False), (False, 0o604, False)]
+)
+def test_only_a_concurrent_chmod_narrows_a_touched_file(is_seen, mode, is_legal):
+    record, faults = Record(2), []
+    record.user_changed(0, 1, {"f": FILE}, set(), set())
+    record.agent_changed(1, {"f": FILE})
+    record.user_changed(0, 2, {"f": FILE._replace(mode=0o640)}, set(), set())
+    if is_seen:
+        record.agent_changed(1, record.disks[0].view)
+    record.user_changed(1, 3, {"f": FILE._replace(mtime_ns=6)}, set(), set())
+    record.agent_changed(0, {"f": FILE._replace(mode=mode, mtime_ns=6)})
+    counters = {name: Counter() for name in ("exempt", "excused", "judged")}
+    world = SimpleNamespace(record=record, hosts=[], scenario=Scenario(0), **counters)
+    world.fail = lambda _, fault: faults.append(fault)
+    Outcome(world).converged()
+    assert bool(faults) != is_legal

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from functools import reduce
+from itertools import permutations
+from operator import or_
+
 import msgspec
 from blake3 import blake3
 
@@ -289,6 +293,14 @@ def _was_restricted(world: World, file: Entry) -> bool:
     )
 
 
+def _deniable(wanted: Entry, written: list[Entry]) -> int:
+    """The mode bits that a file may lose: those that a member's version lacks, in a conflict that its author missed."""
+    files = [one for one in written if one.kind is wanted.kind is Kind.FILE and not one.found]
+    conflicts = ((one, other) for one, other in permutations(files, 2) if not _saw(one, other) and not _saw(other, one))
+    limits = [one for one, other in conflicts if not (_saw(wanted, one) and _saw(wanted, other))]
+    return reduce(or_, (~one.mode & 0o077 for one in limits), 0)
+
+
 def _as_the_rules_say(world: World) -> None:
     """Of the versions as they were written, the one stands that no later one has seen; of several, the greatest."""
     final, tainted = world.hosts[0].store.index.entries, world.ledger.tainted
@@ -297,6 +309,9 @@ def _as_the_rules_say(world: World) -> None:
         written: dict[tuple[int, int], Entry] = {}
         for entry in entries:
             known = written.get(entry.dot)
+            # Nodes may copy a loser before and after it was narrowed. Both have one version, and the wider stays.
+            if known and known.version == entry.version and is_conflict_copy(path) and entry.mode < known.mode:
+                continue
             if known is None or known.version.covers(entry.version):
                 written[entry.dot] = entry
         heard = {lineage(replica) for entry in entries for replica, _ in entry.version.dots}
@@ -339,5 +354,8 @@ def _as_the_rules_say(world: World) -> None:
             continue
         if stands is not None and _was_restricted(world, stands):
             wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~0o077)
+        if stands is not None and stands.mode != wanted.mode:
+            denied = _deniable(wanted, list(written.values())) & ~stands.mode
+            wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~denied)
         if stands is None or stands.dot != wanted.dot or stands.look() != wanted.look():
             raise Violation(f"wrong winner: {path!r} is {_told(stands)}, the rules say {_told(wanted)}")
