@@ -11,7 +11,7 @@ DEFAULT_ACL = b"system.posix_acl_default"
 ACLS = (ACCESS_ACL, DEFAULT_ACL)
 USER, GROUP_OBJ, GROUP = 0x02, 0x04, 0x08
 """The tags of a named user, the owning group, and a named group."""
-_MASK, _OTHER = 0x10, 0x20
+_USER_OBJ, _MASK, _OTHER = 0x01, 0x10, 0x20
 _HEADER = 4
 _ENTRY = struct.Struct("<HHI")
 
@@ -32,6 +32,12 @@ def with_entries(acl: bytes, entries: Iterable[AclEntry]) -> bytes:
 def for_owner_only(acl: bytes) -> bytes:
     """A list as ``chmod go=`` leaves it."""
     return with_entries(acl, ((tag, 0 if tag in (_MASK, _OTHER) else bits, id_) for tag, bits, id_ in acl_entries(acl)))
+
+
+def with_mode(acl: bytes, mode: int) -> bytes:
+    """A list as ``chmod`` to this mode leaves it."""
+    new = {_USER_OBJ: mode >> 6 & 0o7, _MASK: mode >> 3 & 0o7, _OTHER: mode & 0o7}
+    return with_entries(acl, ((tag, new.get(tag, bits), id_) for tag, bits, id_ in acl_entries(acl)))
 
 
 def effective_entries(mode: int, acl: bytes) -> list[AclEntry]:

@@ -12,6 +12,7 @@ from blake3 import blake3
 
 from .entry import MOVED, Entry, Kind, owner_xattrs
 from .generations import generation
+from .narrowing import narrowed
 from .opened_directory import as_marked
 from .paths import MAX_NAME, TreePath, child_path, name, parent
 from .version import MOST_COUNT, MOST_DOTS, Order, VersionVector
@@ -105,15 +106,16 @@ def resolve(siblings: Iterable[Entry]) -> Resolution:
         if loser is not winner and _worth_keeping(loser, winner) and not any(_seen(loser, v) for v in versions):
             copy = copy_of(loser)
             copies.setdefault(copy.path, copy)
-    return Resolution(_with_vector(winner, vector), tuple(copies[path] for path in sorted(copies)))
+    winner = _with_kept_dot(narrowed(winner, versions, vector))
+    return Resolution(winner, tuple(copies[path] for path in sorted(copies)))
 
 
-def _with_vector(winner: Entry, vector: VersionVector) -> Entry:
-    """The winner with the merged vector. If that is full and has dropped its dot, it gets one that is kept.
+def _with_kept_dot(winner: Entry) -> Entry:
+    """The merged winner. If its vector is full and has dropped its dot, it gets one that is kept.
 
     Else no later write could show that it has seen the winner.
     """
-    dot = winner.dot
+    dot, vector = winner.dot, winner.version
     if len(vector.dots) >= MOST_DOTS and vector.counter(dot[0]) < dot[1] and not winner.deleted and not winner.lingers:
         count = min((max(count for _, count in vector.dots) + 1) | 1, MOST_COUNT)  # odd, so that it is no pointer
         dot = int.from_bytes(blake3(b"outgrown %d %d " % dot + winner.path).digest(length=8), "big"), count
