@@ -48,6 +48,7 @@ from .directories import NOT_EMPTY, CommitDirectories, Unsynced
 from .forwarding import Forwarding
 from .hidden_directories import HiddenDirectories
 from .job import Job
+from .late_writers import LateWriters
 from .link_plan import LinkPlan
 from .masked_writes import MaskedWrites
 from .new_directories import NewDirectories
@@ -113,6 +114,7 @@ class Applier:
         self._new_files = NewFiles(batch, arrivals, self._writes)
         self._new_directories = NewDirectories(batch, self._directories, self._new_files, arrivals)
         self._old_files = OldFiles(batch, self.outcomes, keeping, self._written.enter, self._new_files, self._writes)
+        self._late_writers = LateWriters(batch, self.outcomes, freeing)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
         self._kept_names = KeptNames(unplaced, (), self._result.failed)
@@ -157,7 +159,7 @@ class Applier:
                 if job.entry.kind is Kind.DIR or job.was_directory:
                     self.outcomes.attempt(job, self._check_directory)
             jobs = self._supply_all()
-            with self._batch.exchanging():
+            with self._batch.exchanging(), contextlib.closing(self._late_writers):
                 self._change_names(jobs)
                 SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
             self._outdated.forget(job.entry for job in self._ended)
@@ -463,8 +465,8 @@ class Applier:
         elif not self._commit_directories.remove(job, directory):
             self._end_not_empty(job)
             return
-        elif self._keeping is not None:
-            self._keeping.directory(job.path, job.entry.host)
+        elif self._keeping is not None:  # a restore relies on a directory being kept after its files
+            self._late_writers.after_held(partial(self._keeping.directory, job.path, job.entry.host))
         self._ended.append(job)
 
     def _end_not_empty(self, job: Job) -> None:
@@ -510,8 +512,8 @@ class Applier:
 
     def _keep(self, job: Job) -> Keep | None:
         if self._keeping is None or job.status is None or not self._is_kept(job):
-            return None
-        return self._keeping.of(job.path, job.entry.host, job.row)
+            return self._late_writers.holding(job, None)
+        return self._late_writers.holding(job, self._keeping.of(job.path, job.entry.host, job.row))
 
     # --- the end ----------------------------------------------------------------------------------
 

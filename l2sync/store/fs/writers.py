@@ -57,6 +57,8 @@ class WriterTest:
         """None while leases work. Any thread."""
         self.exact = True
         """Whether a granted lease proves, on all of the tree's file systems, that a file has no writer."""
+        self.reused_snapshot = False
+        """Whether the last test relied on an earlier scan of /proc, and so may have missed a new writer."""
         self._clock = clock
         self._probes = WeakKeyDictionary[System, Probe]()
         self._probed_at = 0
@@ -97,8 +99,13 @@ class WriterTest:
             self._probes.clear()
         return due
 
+    def drop_snapshot(self) -> None:
+        """Let no further test rely on a scan of /proc from before now."""
+        self._snapshot = None
+
     def is_open(self, fd: int) -> bool:
         """See `is_open_for_writing`."""
+        self.reused_snapshot = False
         code = try_lease(fd)
         if code == errno.EACCES:
             code = try_lease_as_owner(fd)
@@ -115,9 +122,10 @@ class WriterTest:
 
     def _in_proc(self, fd: int) -> bool:
         budget_left = self._scans < _MIN_SCANS or self._scans_ns < _SCAN_BUDGET_NS
+        self.reused_snapshot = True
         if self._snapshot is None or budget_left or self._clock() >= self._reuse_until:
             began = self._clock()
-            self._snapshot = ProcessFiles()
+            self._snapshot, self.reused_snapshot = ProcessFiles(), False
             took = self._clock() - began
             self._scans, self._scans_ns = self._scans + 1, self._scans_ns + took
             self._reuse_until = began + took + _REUSE_FACTOR * took
