@@ -1,6 +1,7 @@
 """Finds the bind mounts of all mount namespaces, such as containers' volumes, in /proc/PID/mountinfo (proc(5)).
 
-That takes no capability, and asks no file system. A full scan is rare: in between, only new processes are examined.
+That takes no capability, and asks no file system. A full scan is rare: in between, only new processes are examined,
+and before a commit one process of each known namespace.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ _RECENT = 8
 """After a full scan, so many processes with the highest ids count as new."""
 _MAX_TABLE, _MIN_TABLE, _BUDGET = 1 << 20, 16 << 10, 8 << 20
 """Bytes that are read of a table; fewer once the budget of a full scan is used up, since any user can make more."""
+_FREE_BYTES, _PAUSE_NS_PER_BYTE = 32 << 10, 200
+"""Tables up to this total size are read before each commit. Each further byte adds to a pause between such reads."""
 _MAX_MOUNTS = 1024
 """Of one namespace."""
 _BOUND = re.compile(rb"^(\d+) \d+ (\S+) (/\S+) (\S+) ", re.MULTILINE)
@@ -46,9 +49,10 @@ class BindMount(NamedTuple):
 
 
 class _Table(NamedTuple):
-    """The mounts of one namespace. ``pid``: the process in which they were read."""
+    """The mounts of one namespace. ``pid``: the process in which they were read. ``size``: the bytes read."""
 
     pid: int
+    size: int
     mounts: tuple[BindMount, ...]
 
 
@@ -69,6 +73,7 @@ class BindMounts:
         self._new_namespaces: dict[bytes, int] = {}
         """Both with the time (ns) at which they were first seen."""
         self._last_pid = self._bytes_read = 0
+        self._pause = range(0)
         self._scanned_at: int | None = None
         self._own_table: tuple[int, select.poll] | None = None
 
@@ -92,6 +97,16 @@ class BindMounts:
                 self._all = tuple(mount for table in self._tables.values() for mount in table.mounts)
             return self._all
 
+    def due_processes(self) -> set[int]:
+        """A process of each other namespace, for the `read` before a commit; none during the pause after the last."""
+        with self._lock:
+            if (now := time.monotonic_ns()) in self._pause:
+                return set()
+            own = _namespace(os.getpid())
+            others = [table for key, table in self._tables.items() if key != own]
+            self._pause = range(now, now + (sum(table.size for table in others) - _FREE_BYTES) * _PAUSE_NS_PER_BYTE)
+            return {table.pid for table in others}
+
     def _own_table_changed(self) -> bool:
         """Only this namespace is polled: a descriptor would keep any other one, and its file systems, alive."""
         if self._own_table is not None and self._own_table[0] == os.getpid():
@@ -102,7 +117,10 @@ class BindMounts:
 
     def _read_again(self, pid: int) -> bool:
         """Returns False if the process has ended, or has left its namespace."""
-        return (key := _namespace(pid)) in self._tables and self._read_table(key, pid)
+        known = self._tables.get(key := _namespace(pid))
+        if known is None or (known.pid != pid and any(table.pid == pid for table in self._tables.values())):
+            return False
+        return self._read_table(key, pid)
 
     def _scan_all(self, now: int) -> None:
         before, self._tables, self._scanned_at, self._bytes_read = self._tables, {}, now, 0
@@ -142,7 +160,8 @@ class BindMounts:
             return False
         self._bytes_read += len(text) * (key not in self._tables)
         found = (match.groups() for match in _BOUND.finditer(text) if match[2] in self._devices)
-        self._tables[key] = _Table(pid, tuple(_mount(pid, *fields) for fields in islice(found, _MAX_MOUNTS)))
+        mounts = tuple(_mount(pid, *fields) for fields in islice(found, _MAX_MOUNTS))
+        self._tables[key] = _Table(pid, len(text), mounts)
         return True
 
 

@@ -13,7 +13,7 @@ import re
 import secrets
 import shutil
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
@@ -88,7 +88,7 @@ class MountedFiles:
 
         That goes for each of its names, since a mount follows the one that it was made from.
         """
-        self._refresh(beneath)
+        self._refresh(beneath, pids=bind_mounts.due_processes())
         files = {one.inode: one.path for one in self._mounted.values() if one.inode and not one.is_directory}
         if not (files := self._linked | files):
             yield
@@ -124,10 +124,15 @@ class MountedFiles:
             found = ((path, row, directories.seen(path)) for path, row in self._index.sharing(inode[1]).items())
             return {path: signature(now) != row.signature for path, row, now in found if now and _inode(now) == inode}
 
-    def _refresh(self, beneath: Beneath, directories_too: bool = False, fully: bool = False) -> None:
-        """No table tells when a mount's source is renamed, so those are read again in which that may matter."""
+    def _refresh(
+        self, beneath: Beneath, directories_too: bool = False, fully: bool = False, pids: Iterable[int] = ()
+    ) -> None:
+        """No table tells when a mount's source is renamed, so those are read again in which that may matter.
+
+        ``pids``: further processes whose tables are read again.
+        """
         with contextlib.suppress(OSError), Directories(beneath) as directories:
-            again = {
+            again = set(pids) | {
                 one.mount.pid
                 for one in self._mounted.values()
                 if not one.is_directory or (directories_too and _inode(directories.seen(one.path)) != one.inode)
