@@ -81,7 +81,8 @@ class Resolver:
                 with _aside(batch, directories, [one for one in copies if one is not winner], current) as others:
                     if winner is not standing:
                         expected = None if standing is None else current(standing)
-                        move(name(winner.path), directories.holder(winner.path), name(path), directory, expected, keep)
+                        holder = directories.holder(winner.path)
+                        move(name(winner.path), holder, name(path), directory, expected, keep, batch.at(path))
                         done.changed += [path, winner.path]
                 with ExitStack() as undoing:
                     for copy, holder, spare, area in others:

@@ -67,6 +67,8 @@ def give_back(index: Index, beneath: Beneath, versions: Versions) -> None:
             with contextlib.suppress(OSError), opened(system.open(STAGING_AREA + b"/" + batch, DIRECTORY)) as area:
                 if os.stat(child, dir_fd=area, follow_symlinks=False).st_nlink > 1:
                     continue  # it still has another name
+                if child.startswith(DISPLACED) and directories.stat(path) is not None:
+                    continue  # a command has replaced it
                 try:
                     put_back(child, area, name(path), checked.enter_for(path))
                 except OSError:  # also if a directory above is not as indexed

@@ -40,7 +40,7 @@ from l2sync.store.fs.openat import (
     rename_beneath,
 )
 from l2sync.store.fs.stat import signature, without_ctime
-from l2sync.store.fs.transit import OtherProject, Transit, join_project
+from l2sync.store.fs.transit import HIDDEN, OtherProject, Transit, join_project
 
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
@@ -98,6 +98,8 @@ class _Old(NamedTuple):
 
     status: os.stat_result
     guard: FileGuard | None
+    staging: int | None = None
+    """Where it goes without an exchange, if its successor comes from no staging directory."""
 
     def judge(self, child: bytes, directory: int) -> None:
         """Raise Raced if a name no longer has this file as it was checked, and OSError if it has nothing."""
@@ -171,10 +173,13 @@ def move(
     directory: Checked,
     expected: os.stat_result | None,
     keep: Keep | None = None,
-    freeing: DeferredFree | None = None,
+    staging: int | None = None,
 ) -> os.stat_result | None:
-    """As `put`, for a file that has been in the tree: it keeps its SELinux label, and is not removed if in use."""
-    return _move(old, area, child, directory, expected, keep, freeing, None, may_be_open=True)
+    """As `put`, for a file that has been in the tree: it keeps its SELinux label, and is not removed if in use.
+
+    ``staging``: a staging directory for the replaced file, if ``area`` is none.
+    """
+    return _move(old, area, child, directory, expected, keep, None, None, may_be_open=True, staging=staging)
 
 
 def _move(
@@ -187,9 +192,10 @@ def _move(
     freeing: DeferredFree | None,
     watch: AddWatch | None,
     may_be_open: bool,
+    staging: int | None = None,
 ) -> os.stat_result | None:
     with contextlib.nullcontext() if expected is None else _guarding(child, directory, expected) as standing:
-        if _replace(old, area, child, directory, standing, keep, freeing):
+        if _replace(old, area, child, directory, standing and standing._replace(staging=staging), keep, freeing):
             return None
         with FileHandle(old, area) as source, Transit(directory) as transit:
             hidden, copy = transit.receive(source)
@@ -507,22 +513,28 @@ def _replace_in_steps(staged: bytes, area: int, child: bytes, directory: int, ol
     if stat.S_ISDIR(old.status.st_mode):
         os.rmdir(child, dir_fd=directory)
         return _replace(staged, area, child, directory, None, None, None)
-    # A conflict copy's area is no staging area, and the next start would not look there.
-    spare = _copy_name(child, old.status) if has_copy_name(staged) else DISPLACED + staged[:64]
-    if not _move_checked(child, directory, spare, area, old):
+    spare, refuge = DISPLACED + secrets.token_hex(8).encode(), area if old.staging is None else old.staging
+    _require_space(spare, refuge)
+    if not _move_checked(child, directory, spare, refuge, old):
         return False
     is_placed = False
     try:
         is_placed = _replace(staged, area, child, directory, None, None, None)
     finally:
         if not is_placed:
-            put_back(spare, area, child, directory)
+            put_back(spare, refuge, child, directory)
     if is_placed:
         try:
-            dispose(spare, area, old.status, keep)
+            dispose(spare, refuge, old.status, keep)
         except OSError:  # it can't be kept, and users may have written to the new file by now
-            put_back(spare, area, child, directory)
+            name_stray(spare, refuge, child)
     return is_placed
+
+
+def _require_space(spare: bytes, area: int) -> None:
+    """Raise OSError if there is no space for a link, so that neither file could get the path."""
+    os.mkdir(HIDDEN + spare, 0o700, dir_fd=area)
+    os.rmdir(HIDDEN + spare, dir_fd=area)
 
 
 def _move_checked(child: bytes, directory: int, spare: bytes, area: int, old: _Old) -> bool:

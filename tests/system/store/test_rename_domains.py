@@ -17,7 +17,7 @@ import msgspec
 import pytest
 
 from l2sync.modtree import TreePath, conflict_path
-from l2sync.store import TreeOptions
+from l2sync.store import Paused, TreeOptions
 from l2sync.store.commit import hidden_directories
 from l2sync.store.fs import transit
 from l2sync.store.fs.libc import libc
@@ -221,6 +221,60 @@ def test_a_write_before_any_step_of_a_commit_stays(
         assert any("the user's" in file.read_text() for file in files if file.is_file()), number
 
 
+@pytest.mark.parametrize("free", range(5))
+def test_a_full_disk_without_exchange_makes_no_deletion_and_no_conflict(tmp_path: Path, free: int) -> None:
+    with (
+        mounted("tmpfs", tmp_path / "lower", tmp_path / "none", 800) as lower,
+        mounted("bindfs", tmp_path / "upper", lower / "image", 0) as upper,
+    ):
+        s = Site("bindfs", upper, tmp_path, keep_versions_ns=DAY_NS)
+        with contextlib.closing(s.a.store), contextlib.closing(s.b.store):
+            (s.here / "f").write_text("old")
+            s.sync()
+            (s.here / "f").write_text("theirs")
+            key, entries = s.b.stage(s.a, s.a.scan())
+            room = os.statvfs(lower)  # on tmpfs, a hard link takes an inode
+            run("mount", "-o", f"remount,nr_inodes={room.f_files - room.f_ffree + free}", lower)
+            with contextlib.suppress(Paused):
+                s.b.commit(key, entries)
+            assert os.listdir(s.there) == ["f"]
+            assert b"old" in [file.read_bytes() for file in s.b.root.rglob("*") if file.is_file()]
+
+
+@pytest.mark.parametrize("command", ["resolve", "restore"])
+def test_a_kill_in_a_command_without_exchange_makes_no_deletion_and_no_conflict(
+    site: Callable[..., Site], command: str
+) -> None:
+    for step in itertools.count(1):
+        s = site("bindfs", keep_versions_ns=DAY_NS)
+        for text in ("first", "standing"):
+            (s.here / "f").write_text(text)
+            s.sync()
+        standing = s.b.entries[TreePath(b"d/f")]
+        copy = conflict_path(msgspec.structs.replace(standing, dot=(1, 1)))
+        (s.b.root / os.fsdecode(copy)).write_text("winner")
+        s.b.scan()
+        names, winner = set(os.listdir(s.there)), s.b.entries[copy]
+        s.b.store.close()
+        if (child := os.fork()) == 0:
+            try:
+                s.b.open()
+                die_after(step)
+                if command == "resolve":
+                    s.b.store.history.keep_one(standing.path, winner, standing, [winner])
+                else:
+                    s.b.store.history.restore(standing.path, None)
+            finally:
+                os._exit(0)
+        is_killed = os.waitpid(child, 0)[1] != 0
+        s.b.open()
+        assert {"f"} <= set(os.listdir(s.there)) <= names, step
+        assert b"standing" in [(s.there / "f").read_bytes(), *kept(s.b).values()], step
+        if not is_killed:
+            assert (s.there / "f").read_text() == ("winner" if command == "resolve" else "first")
+            break
+
+
 def test_what_has_another_project_is_set_aside(site: Callable[..., Site]) -> None:
     s = site("xfs")
     make_old(s.here / "sub")
@@ -360,10 +414,9 @@ def test_a_directory_that_a_user_puts_at_the_transit_name_is_not_used(
     assert os.listdir(s.there) == []
 
 
-def killed_at(step: int, s: Site) -> bool:
-    """Commit A's changes in a child process that is killed after so many changes of names. Returns whether it was."""
-    entries, steps = s.a.scan(), itertools.count(1)
-    key, _ = s.b.stage(s.a, entries)
+def die_after(step: int) -> None:
+    """Have this process killed after so many changes of names."""
+    steps = itertools.count(1)
 
     def counted(real: Callable[..., object]) -> Callable[..., object]:
         def call(*arguments: object, **options: object) -> object:
@@ -374,6 +427,14 @@ def killed_at(step: int, s: Site) -> bool:
 
         return call
 
+    for module, name in ((swap, "rename_beneath"), (os, "mkdir"), (os, "link"), (os, "fsync")):
+        setattr(module, name, counted(getattr(module, name)))
+
+
+def killed_at(step: int, s: Site) -> bool:
+    """Commit A's changes in a child process that is killed after so many changes of names. Returns whether it was."""
+    entries = s.a.scan()
+    key, _ = s.b.stage(s.a, entries)
     s.b.store.discard(key)
     s.b.store.close()
     s.a.store.close()
@@ -382,8 +443,7 @@ def killed_at(step: int, s: Site) -> bool:
             s.a.open()
             s.b.open()
             key, _ = s.b.stage(s.a, entries)
-            for module, name in ((swap, "rename_beneath"), (os, "mkdir"), (os, "link"), (os, "fsync")):
-                setattr(module, name, counted(getattr(module, name)))
+            die_after(step)
             s.b.commit(key, entries)
         finally:
             os._exit(0)

@@ -134,10 +134,13 @@ def test_an_attempt_that_fails_with_exdev_is_not_taken_for_a_user(replica, monke
     (a, b), rename = synced(replica, keep_versions_ns=DAY), swap.rename_beneath
     edit_one(a)
 
+    in_project = (b.root / "d/f3").stat().st_ino
+
     def limited(source, area, target, directory, flags):
         if flags == RENAME_EXCHANGE:
             raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
-        if target == b"f3" and "/staging/" in os.readlink(f"/proc/self/fd/{area}"):
+        is_foreign = os.stat(source, dir_fd=area).st_ino != in_project
+        if target == b"f3" and is_foreign and "/staging/" in os.readlink(f"/proc/self/fd/{area}"):
             raise CrossDevice("f3")
         rename(source, area, target, directory, flags)
 
