@@ -12,7 +12,7 @@ from typing import NamedTuple
 from l2sync.modtree import name
 from l2sync.store.fs.file_guard import FileGuard
 from l2sync.store.fs.file_handle import FileHandle
-from l2sync.store.fs.in_use import InUse, check_moved_unused
+from l2sync.store.fs.in_use import InUse, check_moved_unused, check_unused
 from l2sync.store.fs.marks import mark_stray
 from l2sync.store.fs.openat import RENAME_NOREPLACE, rename_beneath
 from l2sync.store.fs.statx import refresh_status
@@ -78,8 +78,12 @@ class LateWriters:
             self._outcomes.fail(job, f"{reason}: a file that was at this path goes to .l2sync/aside")
 
     def _hold(self, job: Job, status: os.stat_result, keep: Keep | None, child: bytes, area: int) -> bool:
-        # A transit directory is removed too soon to hold a file.
-        if not self._test.reused_snapshot or area != self._batch.at(job.path) or _has_other_name(child, area):
+        if not self._test.reused_snapshot or _has_other_name(child, area):
+            return keep is not None and keep(child, area)
+        if area != self._batch.at(job.path):  # a transit directory is removed too soon to hold a file
+            self._test.drop_snapshot()
+            check_unused(child, area, status)
+            judge(child, area, status)
             return keep is not None and keep(child, area)
         with contextlib.ExitStack() as undo:
             with FileHandle(child, area) as file:

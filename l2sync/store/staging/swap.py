@@ -526,7 +526,7 @@ def _replace_in_steps(staged: bytes, area: int, child: bytes, directory: int, ol
     if is_placed:
         try:
             dispose(spare, refuge, old.status, keep)
-        except OSError:  # it can't be kept, and users may have written to the new file by now
+        except (OSError, Raced):  # it can't be kept, and users may have written to the new file by now
             name_stray(spare, refuge, child)
     return is_placed
 

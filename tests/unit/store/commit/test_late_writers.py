@@ -14,6 +14,7 @@ from l2sync.base.time_units import DAY
 from l2sync.modtree import TreePath
 from l2sync.store.commit.unshare import SharedInodes
 from l2sync.store.fs import in_use, writers
+from l2sync.store.fs.openat import CrossDevice
 from l2sync.store.fs.process_files import ProcessFiles
 from l2sync.store.staging import swap
 from tests.rig.leases import refuse_leases
@@ -82,6 +83,24 @@ def test_the_file_goes_aside(filled: Pair, monkeypatch: pytest.MonkeyPatch, chan
     assert list(failed) == [b"d/4"] and ".l2sync/aside" in failed[TreePath(b"d/4")]
     assert [one for one in b.scan() if one.host != made[-1].host] == []
     assert not b.receive(a, made).failed and differences(a, b) == []
+
+
+def test_a_file_in_a_transit_directory_gets_a_scan_of_its_own(filled: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    (a, b), rename, opened = filled, swap.rename_beneath, []
+    shutil.rmtree(a.root / "d")
+
+    def other_domain(source, directory, target, area, flags):
+        if "/staging/" in os.readlink(f"/proc/self/fd/{area}"):
+            raise CrossDevice(os.fsdecode(target))
+        if source == b"4":
+            opened.append((b.root / "d/4").open("a"))
+        rename(source, directory, target, area, flags)
+
+    monkeypatch.setattr(swap, "rename_beneath", other_domain)
+    b.mirror(a)
+    with opened[0] as writer:
+        writer.write(" and more")
+    assert [file.read_text() for file in b.root.glob("d/*")] == ["old 4 and more"]
 
 
 def test_one_more_scan_clears_all_and_their_directory_is_kept_last(filled: Pair, scans: list[ProcessFiles]) -> None:

@@ -32,9 +32,9 @@ ATTRIBUTES_IN = {
     "marker": {"utime", "removexattr"},  # the root, open: the private directory is made in it; that, open
 }
 NAMES_IN = {
-    "openat": {"renameat2", "rename_beneath"},  # is rename_beneath
+    "openat": {"renameat2", "rename_beneath", "link", "unlink"},  # is rename_beneath
     "file_handle": {"link", "symlink", "mkdir", "mknod"},  # fresh, in an area of our own; a link of what is held open
-    "swap": {"rename_beneath", "unlink", "rmdir"},  # moves, then judges what it has moved
+    "swap": {"rename_beneath", "unlink", "rmdir", "link", "mkdir"},  # moves, then judges what it has moved
     "transit": {"mkdir", "rmdir", "unlink", "rmtree", "rename_beneath"},  # a random name, judged when open; and in it
     "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area; removes what it has copied
     "new_files": {"rename_files"},  # from our own area, to free names only
@@ -50,6 +50,7 @@ NAMES_IN = {
     "lease_probe": {"unlink"},  # a random name that it has just made
     # The rest is in the private directory, where nobody else has names.
     "staging": {"mkdir", "unlink", "rmdir"},
+    "late_writers": {"rename_beneath"},
     "pending_io": {"write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
