@@ -13,12 +13,12 @@ import msgspec
 
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import PRIVATE, Entry, Kind, TreePath, is_too_long, name, parent
+from l2sync.modtree import PRIVATE, Entry, TreePath, is_too_long, name, parent
 from l2sync.modtree.acl import ACCESS_ACL, keeping_denials
 from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner
 from l2sync.store.fs.access import Access, lets_in_more
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.file_handle import FileHandle, same_thing, with_attributes
+from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.open_directories import Directories
@@ -146,12 +146,11 @@ class UnsyncedEntries:
 
     def _restrict(self, path: TreePath, seen: os.stat_result, mode: int) -> None:
         with opened(self._beneath.open(parent(path), DIRECTORY)) as above, FileHandle(name(path), above) as held:
-            now = held.status  # a log may have grown meanwhile
-            if not os.path.samestat(now, seen) or owner_of(now) != owner_of(seen) or _is_shared(now):
+            _require_same(held.status, seen)
+            # The count of its names holds only if this one wasn't removed meanwhile, which the ctime would show.
+            if _is_shared(held.status) or not same_thing(stat_beneath(above, name(path)), held.status):
                 raise Raced
-            xattrs, kind = self._beneath.system(path).xattrs, kind_of(now) or Kind.FILE
-            entry = with_attributes(Entry(path=path, kind=kind), now, held.attributes(xattrs))
-            held.give(msgspec.structs.replace(entry, mode=mode), xattrs)
+            held.narrow(mode)
         self._restrictions.note(path, stat.S_IMODE(seen.st_mode))
 
     def _exposed(self, top: Opening, placed: set[TreePath], pending: Mapping[TreePath, Access]) -> Iterator[_Exposed]:
@@ -170,10 +169,10 @@ class UnsyncedEntries:
                     if found is None:
                         yield _Exposed(child, None, OPEN, opening)
                     elif child not in placed and self._is_unsynced(child, found, known.get(child), in_ignored):
-                        if opening.exposes(access := self._access(child, fd)):
+                        if opening.exposes(access := self._access(child, fd, found)):
                             yield _Exposed(child, found, access, opening)
                     elif stat.S_ISDIR(found.st_mode):
-                        access = pending.get(child) or self._access(child, fd)
+                        access = pending.get(child) or self._access(child, fd, found)
                         waiting.append((child, found, opening._replace(others=opening.others | {access})))
 
     def _children(self, path: TreePath, directory: int) -> Iterator[tuple[TreePath, os.stat_result | None]]:
@@ -192,12 +191,13 @@ class UnsyncedEntries:
             if found is None or not stat.S_ISLNK(found.st_mode):
                 yield child, found
 
-    def _access(self, path: TreePath, directory: int) -> Access:
+    def _access(self, path: TreePath, directory: int, seen: os.stat_result) -> Access:
         if (system := self._beneath.system(path)).top == path:
             return Access.read(system.fd, system.xattrs)
         acl = b""
         with FileHandle(name(path), directory) as held, suppress_errno(errno.ENODATA, errno.ENOTSUP):
             acl = os.getxattr(held.path, ACCESS_ACL)
+        _require_same(held.status, seen)
         return Access(*owner_of(held.status), acl)
 
     def _is_unsynced(self, path: TreePath, found: os.stat_result, known: bytes | None, in_ignored: bool) -> bool:
@@ -210,6 +210,12 @@ class UnsyncedEntries:
             return False
         entry = self._index.entry(path)
         return entry is None or entry.deleted or not is_already(entry, found, self._directories)
+
+
+def _require_same(found: os.stat_result, seen: os.stat_result) -> None:
+    """Raise Raced unless inode, mode and owners are those that were seen. A log may have grown meanwhile."""
+    if not os.path.samestat(found, seen) or found.st_mode != seen.st_mode or owner_of(found) != owner_of(seen):
+        raise Raced
 
 
 def _is_shared(status: os.stat_result) -> bool:

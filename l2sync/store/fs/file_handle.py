@@ -104,6 +104,11 @@ class FileHandle:
             raise Swapped(os.fsdecode(name(entry.path)))
         _give(entry, self.path, self.status, there, xattrs)
 
+    def narrow(self, mode: int) -> None:
+        """Clear the bits that ``mode`` lacks, and a file's set-id bits: a write may just have. Raises OSError."""
+        set_id = 0 if stat.S_ISDIR(self.status.st_mode) else _SET_ID
+        os.chmod(self.path, stat.S_IMODE(self.status.st_mode) & mode & ~set_id)
+
     def set_attribute(self, attribute: bytes, value: bytes) -> None:
         """Set one extended attribute. Raises OSError."""
         os.setxattr(self.path, attribute, value)

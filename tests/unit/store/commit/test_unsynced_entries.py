@@ -45,13 +45,13 @@ def hosts(replica):
     return make
 
 
-def send(a, b):
+def send(a, b, changed=()):
     """Send a's changes as a user's, and its directory d in any case. Returns the failures."""
     for path in (b"d", b"d/s"):
         os.utime(b.root / path.decode(), ns=(0, b.entries[path].mtime_ns))
     paths = sorted({b"d", *(entry.path for entry in a.scan())})
     result = b.receive(a, [with_generation(a.entries[path], b.entries.get(path)) for path in paths])
-    assert not result.changed
+    assert result.changed == list(changed)
     return result.failed
 
 
@@ -151,3 +151,27 @@ def test_a_skipped_mount_keeps_it_closed(hosts, tmp_path):
     give(a.root / "d", 0o755)
     with mounted("tmpfs", b.root / "d/mount", tmp_path / "image", 1):
         assert "d/mount" in send(a, b)[b"d"] and mode(b.root / "d") == 0o700
+
+
+@pytest.mark.parametrize("nth", range(2))
+def test_a_file_never_gets_the_mode_of_one_that_had_its_name_for_a_moment(hosts, monkeypatch, nth):
+    a, b = hosts(0o750, OLD)
+    roots, users = give(b.root / "d/x.tmp", 0o604), give(b.root / "other.tmp", 0o4777, OLD)
+    real, opened = unsynced_entries.FileHandle, []
+
+    def swapped(child, directory):
+        opened.append(child)
+        if child != b"x.tmp" or opened.count(child) != nth + 1:
+            return real(child, directory)
+        hidden = roots.rename(b.root / "hidden.tmp")
+        users.rename(roots)
+        held = real(child, directory)
+        roots.rename(users)
+        hidden.rename(roots)
+        return held
+
+    monkeypatch.setattr(unsynced_entries, "FileHandle", swapped)
+    give(a.root / "d", 0o750, NEW)
+    send(a, b, changed=[b"d"])
+    assert opened.count(b"x.tmp") > nth
+    assert (mode(roots), mode(users)) == (0o604, 0o4777)
