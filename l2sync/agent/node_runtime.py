@@ -64,10 +64,10 @@ from .history.local import LocalHistory
 from .history.presence import Presence
 from .host.attendance import Attendance
 from .host.coalesced_timers import CoalescedTimers
-from .host.intended_roots import apply_intended_root
 from .host.join_marks import load_join_mark, save_join_mark
 from .host.key_steps import KEY_STEPS, KeySteps
 from .host.node_ids import BANS, NODES, bans_at_start, load_registry
+from .intended_roots import apply_intended_root
 from .joined_segment import bridge_info, segment_bridge
 from .quorum.client import QuorumClient
 from .quorum.common_settings import CommonSettings

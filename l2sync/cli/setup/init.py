@@ -21,11 +21,11 @@ from l2sync.agent.config.file import ClusterSection, Config, TreeSection, load_c
 from l2sync.agent.config.home_paths import expand_home
 from l2sync.agent.config.host_identity import identity_faults
 from l2sync.agent.config.root_attributes import root_attributes
-from l2sync.agent.host.intended_roots import save_intended_roots
 from l2sync.agent.host.join_marks import clear_invited, is_joining, join_file, mark_invited
 from l2sync.agent.host.key_file import read_keys, write_key
 from l2sync.agent.host.key_steps import load_steps
 from l2sync.agent.host.passed_socket import APPLY_COMMAND
+from l2sync.agent.intended_roots import save_intended_roots
 from l2sync.agent.preview import has_index
 from l2sync.agent.tree_state import IntendedRoot
 from l2sync.base.peer_address import DEFAULT_UDP_PORT

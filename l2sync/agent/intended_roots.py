@@ -9,14 +9,14 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from l2sync.agent.config.errors import ConfigError, Fault
-from l2sync.agent.config.file import Config, TreeSection
-from l2sync.agent.config.writers import who_changes
-from l2sync.agent.tree_state import IntendedRoot, expect_root, index_files
 from l2sync.base.formats import JsonFormat, LaterFormat
 from l2sync.store.root.root_identity import RootId
 
-from .state_file import StateFile
+from .config.errors import ConfigError, Fault
+from .config.file import Config, TreeSection
+from .config.writers import who_changes
+from .host.state_file import StateFile
+from .tree_state import IntendedRoot, expect_root, index_files
 
 _FORMAT = JsonFormat("the list of the trees' roots", dict[str, RootId])
 
