@@ -20,7 +20,7 @@ from .descriptor import opened
 from .mount_table import TABLE, unescaped
 
 _FULL_SCAN_NS = 60_000_000_000
-_SETUP_NS = 2_000_000_000
+SETUP_NS = 2_000_000_000
 """For so long after it was first seen, a process may enter a new namespace, and a namespace may get its mounts."""
 _MAX_PROBED = 256
 """If more process ids were used since the last scan, listing /proc is cheaper than trying each."""
@@ -28,7 +28,7 @@ _RECENT = 8
 """After a full scan, so many processes with the highest ids count as new."""
 _MAX_TABLE, _MIN_TABLE, _BUDGET = 1 << 20, 16 << 10, 8 << 20
 """Bytes that are read of a table; fewer once the budget of a full scan is used up, since any user can make more."""
-_FREE_BYTES, _PAUSE_NS_PER_BYTE = 32 << 10, 200
+FREE_BYTES, PAUSE_NS_PER_BYTE = 32 << 10, 200
 """Tables up to this total size are read before each commit. Each further byte adds to a pause between such reads."""
 _MAX_MOUNTS = 1024
 """Of one namespace."""
@@ -104,7 +104,7 @@ class BindMounts:
                 return set()
             own = _namespace(os.getpid())
             others = [table for key, table in self._tables.items() if key != own]
-            self._pause = range(now, now + (sum(table.size for table in others) - _FREE_BYTES) * _PAUSE_NS_PER_BYTE)
+            self._pause = range(now, now + (sum(table.size for table in others) - FREE_BYTES) * PAUSE_NS_PER_BYTE)
             return {table.pid for table in others}
 
     def _own_table_changed(self) -> bool:
@@ -141,7 +141,7 @@ class BindMounts:
         for pid, since in list(self._new_processes.items()):
             if key := _namespace(pid):
                 entered.setdefault(key, pid)
-            if not key or now - since >= _SETUP_NS:
+            if not key or now - since >= SETUP_NS:
                 del self._new_processes[pid]
         for key, pid in entered.items():
             known = self._tables.get(key)
@@ -150,7 +150,7 @@ class BindMounts:
                 self._read_table(key, pid)
             elif key in self._new_namespaces:
                 self._read_table(key, known.pid)
-        self._new_namespaces = {key: since for key, since in self._new_namespaces.items() if now - since < _SETUP_NS}
+        self._new_namespaces = {key: since for key, since in self._new_namespaces.items() if now - since < SETUP_NS}
 
     def _read_table(self, key: bytes, pid: int) -> bool:
         """Returns False if the process has ended."""

@@ -28,9 +28,9 @@ REFUSAL_NS = 3_600_000_000_000
 """For how long a refusal is reported that probes don't reproduce, as for an owner whose id isn't mapped."""
 _MIN_SCANS = 2
 """An operation may always scan /proc this often: before and after the rename of one file."""
-_SCAN_BUDGET_NS = 50_000_000
+SCAN_BUDGET_NS = 50_000_000
 """Until its scans have taken this long, each test of an operation gets a new one."""
-_REUSE_FACTOR = 4
+REUSE_FACTOR = 4
 """Then a snapshot serves this many times as long as it took, so scans take at most a fifth of the time."""
 _FLOCK = struct.Struct("hhqqi4x")
 """``struct flock``: type, whence, start, length, pid."""
@@ -121,14 +121,14 @@ class WriterTest:
         return self._in_proc(fd) or _has_write_lock(fd)
 
     def _in_proc(self, fd: int) -> bool:
-        budget_left = self._scans < _MIN_SCANS or self._scans_ns < _SCAN_BUDGET_NS
+        budget_left = self._scans < _MIN_SCANS or self._scans_ns < SCAN_BUDGET_NS
         self.reused_snapshot = True
         if self._snapshot is None or budget_left or self._clock() >= self._reuse_until:
             began = self._clock()
             self._snapshot, self.reused_snapshot = ProcessFiles(), False
             took = self._clock() - began
             self._scans, self._scans_ns = self._scans + 1, self._scans_ns + took
-            self._reuse_until = began + took + _REUSE_FACTOR * took
+            self._reuse_until = began + took + REUSE_FACTOR * took
             self._unseen = self._snapshot.unseen
             self._update_warning()
         return self._snapshot.has_writer(fd)

@@ -7,14 +7,16 @@ import subprocess
 import pytest
 
 from l2sync.store.fs import bind_mounts
+from l2sync.store.history import mounted_files
 from tests.system.store.test_mounted_files import container, notices
 
 pytestmark = pytest.mark.root
 
 
 def test_a_write_through_a_new_mount_in_an_old_namespace_is_kept(replica, tmp_path, monkeypatch):
-    monkeypatch.setattr(bind_mounts, "_SETUP_NS", 0)
-    monkeypatch.setattr(bind_mounts.bind_mounts, "_pause", range(0))
+    monkeypatch.setattr(bind_mounts, "SETUP_NS", 0)
+    monkeypatch.setattr(bind_mounts, "PAUSE_NS_PER_BYTE", 0)
+    monkeypatch.setattr(mounted_files, "bind_mounts", bind_mounts.BindMounts())
     a, b = replica("a"), replica("b")
     for path in (a.root / "file", tmp_path / "other", tmp_path / "late"):
         path.write_text("first")
@@ -30,8 +32,8 @@ def test_a_write_through_a_new_mount_in_an_old_namespace_is_kept(replica, tmp_pa
 
 
 def test_large_tables_are_not_read_for_each_commit(tmp_path, monkeypatch):
-    monkeypatch.setattr(bind_mounts, "_FREE_BYTES", 0)
-    monkeypatch.setattr(bind_mounts, "_PAUSE_NS_PER_BYTE", 10**9)
+    monkeypatch.setattr(bind_mounts, "FREE_BYTES", 0)
+    monkeypatch.setattr(bind_mounts, "PAUSE_NS_PER_BYTE", 10**9)
     (tmp_path / "other").touch()
     with container(tmp_path / "other", tmp_path / "point"):
         (mounts := bind_mounts.BindMounts()).read(set())

@@ -35,8 +35,8 @@ def scans(monkeypatch: pytest.MonkeyPatch) -> list[ProcessFiles]:
 
     refuse_leases(monkeypatch, errno.EINVAL)
     monkeypatch.setattr(writers, "ProcessFiles", scan)
-    monkeypatch.setattr(writers, "_SCAN_BUDGET_NS", 0)
-    monkeypatch.setattr(writers, "_REUSE_FACTOR", 10**9)
+    monkeypatch.setattr(writers, "SCAN_BUDGET_NS", 0)
+    monkeypatch.setattr(writers, "REUSE_FACTOR", 10**9)
     return made
 
 
