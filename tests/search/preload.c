@@ -92,6 +92,8 @@ static int64_t shown(struct inode *one, int which, int64_t real) {
         else high = middle;
     }
     int64_t time = EPOCH + intervals[low].simulated - STEP + 1;
+    /* The next change must get another stamp. Whether the kernel gives it one can depend on other processes. */
+    if (which == CTIME && high == interval_count) boundary();
     one->real[which] = real;
     return one->shown[which] = time > one->shown[which] ? time : one->shown[which] + 1;
 }
