@@ -13,6 +13,7 @@ import pytest
 
 from l2sync.modtree import ROOT, TreePath
 from l2sync.store import Paused
+from l2sync.store.fs.process_files import ProcessFiles
 from tests.rig.replica import Replica, differences
 from tests.unit.store.root.test_root_identity import filled
 
@@ -151,8 +152,12 @@ def test_a_file_system_without_inodes_left_pauses_until_there_are_some(small: Pa
     assert not b.receive(a, made).failed and differences(a, b) == []
 
 
-def test_a_tree_on_an_overlay_is_kept_as_any_other(replica: Callable[..., Replica], tmp_path: Path) -> None:
+def test_a_tree_on_an_overlay_is_kept_as_any_other(
+    replica: Callable[..., Replica], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Given files of the layer below, whose inodes change with the first write, then nobody else has changed them."""
+    # Another process's file with the same small inode number counts as a writer if it is closed during the scan.
+    monkeypatch.setattr("l2sync.store.fs.writers.ProcessFiles", lambda **_: ProcessFiles(own=True))
     layers = tmp_path / "layers"
     subprocess.run(["mkdir", "-p", layers, tmp_path / "b"], check=True)
     subprocess.run(["mount", "-t", "tmpfs", "none", layers], check=True)
