@@ -5,7 +5,6 @@ They are noted beside the configuration, whose ``state_dir`` may still be edited
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -26,7 +25,7 @@ def save_intended_roots(config: Path, roots: Mapping[str, IntendedRoot], is_new:
     if is_new:
         (config.parent / _file(config).name).unlink(missing_ok=True)
     known = _load(config)
-    exposed = [path for path in roots if path not in known and os.path.isdir(path) and who_changes(path)]
+    exposed = [path for path in roots if path not in known and _is_exposed(path)]
     if exposed:
         _file(config).save(config.parent, known | {path: roots[path].identity() for path in exposed})
 
@@ -36,6 +35,13 @@ def apply_intended_root(config: Config, tree: TreeSection) -> None:
     is_new = not any(file.exists() for file in index_files(config, tree.name))
     if is_new and (root := _load(Path(config.file)).get(tree.path)) is not None:
         expect_root(config, tree, root)
+
+
+def _is_exposed(path: str) -> bool:
+    try:
+        return who_changes(path) is not None
+    except OSError:  # a user may have moved it away just now
+        return True
 
 
 def _file(config: Path) -> StateFile[dict[str, RootId]]:

@@ -70,20 +70,27 @@ def retire_state(config: Config, tree: str) -> None:
 
 
 class IntendedRoot:
-    """The directory that a path leads to when a command begins. Raises OSError."""
+    """The directory that a path leads to when a command begins."""
 
     def __init__(self, path: str) -> None:
         self._path = path
         self._found: RootId | None = None
-        with suppress(FileNotFoundError), opened(os.open(path, _DIRECTORY)) as root:
+        with suppress(OSError), opened(os.open(path, _DIRECTORY)) as root:
             self._found = RootId.of(root, 0)
 
+    @property
+    def was_found(self) -> bool:
+        """Whether the path led to a directory."""
+        return self._found is not None
+
     def identity(self) -> RootId:
-        """If it was missing: that of an empty directory at its path, else one that matches none. Raises OSError."""
+        """If it was missing: that of an empty directory at its path, else one that matches none."""
         if self._found is not None:
             return self._found
-        with opened(os.open(self._path, _DIRECTORY)) as root:
-            return RootId(0, 0, 0, 0) if os.listdir(root) else RootId.of(root, 0)
+        with suppress(OSError), opened(os.open(self._path, _DIRECTORY)) as root:
+            if not os.listdir(root):
+                return RootId.of(root, 0)
+        return RootId(0, 0, 0, 0)
 
 
 def expect_root(config: Config, tree: TreeSection, root: RootId) -> None:

@@ -193,7 +193,7 @@ def _set_up(
 ) -> None:
     """Change the host. Raises Failure."""
     config, invited = setup.config, invitation is not None
-    roots = _find_roots(config)
+    roots = {tree.path: IntendedRoot(tree.path) for tree in config.trees}  # before a preview shows them
     wrote_key = _write_files(setup, invitation, start=start, ask=ask, timeout_s=timeout_s)
     new_cluster = wrote_key and not invited
     # A hardened service could not write to a corrected path.
@@ -202,6 +202,8 @@ def _set_up(
         say_changed(f"wrote {DROP_IN}")
     if start or invited:
         _prepare_roots(config, invitation, new_cluster)
+    else:  # the administrator has yet to make the others
+        roots = {path: root for path, root in roots.items() if root.was_found}
     _note_roots(config, roots, is_new=setup.text is not None)
     if not start:
         prepare_socket(config)
@@ -255,15 +257,6 @@ def _prepare_roots(config: Config, invitation: Invitation | None, new_cluster: b
             prepare_root(tree, roots.get(tree.name), joining=not new_cluster)
             if root_attributes(tree) != before:
                 note_change()
-
-
-def _find_roots(config: Config) -> dict[str, IntendedRoot]:
-    """The trees' directories by their paths, before a preview shows them."""
-    roots = {}
-    for tree in config.trees:
-        with contextlib.suppress(OSError):  # the check names a root that can't be opened
-            roots[tree.path] = IntendedRoot(tree.path)
-    return roots
 
 
 def _note_roots(config: Config, roots: dict[str, IntendedRoot], is_new: bool) -> None:
