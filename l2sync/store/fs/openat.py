@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+import stat
 from contextlib import suppress
 from functools import lru_cache
 
@@ -47,6 +48,14 @@ class CrossDevice(OSError):
 
     def __init__(self, path: str) -> None:
         super().__init__(errno.EXDEV, os.strerror(errno.EXDEV), path)
+
+
+class NoSafeRename(OSError):
+    """The file system can't give a file a name without replacing what has it (decision 156)."""
+
+    def __init__(self) -> None:
+        cause = "its file system allows neither hard links nor RENAME_NOREPLACE, so a local save could be overwritten"
+        super().__init__(errno.EOPNOTSUPP, f"it is not written: {cause}; move the tree to another file system")
 
 
 class _OpenHow(ctypes.Structure):
@@ -125,18 +134,20 @@ def rename_beneath(old: bytes, old_directory: int, new: bytes, new_directory: in
 
 
 def _move_by_link(old: bytes, old_directory: int, new: bytes, new_directory: int) -> bool:
-    """Rename by link(2), which replaces nothing. Raises CrossDevice, OSError.
+    """Rename by link(2), which replaces nothing. Raises CrossDevice, NoSafeRename, OSError.
 
-    Returns False for what can't be linked, such as a directory, whose rename can replace only an empty one.
+    Returns False for a directory, whose rename can replace only an empty one.
     """
     try:
         os.link(old, new, src_dir_fd=old_directory, dst_dir_fd=new_directory, follow_symlinks=False)
     except OSError as error:
         if error.errno == errno.EXDEV:
             raise CrossDevice(os.fsdecode(new)) from error
-        if error.errno in (errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP):
+        if error.errno not in (errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP):
+            raise
+        if stat.S_ISDIR(stat_beneath(old_directory, old).st_mode):
             return False
-        raise
+        raise NoSafeRename from error
     with suppress(OSError):  # the file has its name, and the old one goes with the staging area
         os.unlink(old, dir_fd=old_directory)
     refresh_status(new, new_directory)

@@ -37,6 +37,7 @@ from l2sync.store.fs.openat import (
     RENAME_EXCHANGE,
     RENAME_NOREPLACE,
     CrossDevice,
+    NoSafeRename,
     rename_beneath,
 )
 from l2sync.store.fs.stat import signature, without_ctime
@@ -390,7 +391,7 @@ def put_back(spare: bytes, area: int, child: bytes, directory: int) -> None:
 def _return(spare: bytes, area: int, child: bytes, directory: int) -> None:
     try:
         _move_whole(spare, area, child, directory)
-    except Raced:
+    except (Raced, NoSafeRename):
         _put_beside(spare, area, child, directory)
 
 
@@ -509,11 +510,12 @@ def _put_beside(aside: bytes, area: int, child: bytes, directory: int) -> None:
 
 def _replace_in_steps(staged: bytes, area: int, child: bytes, directory: int, old: _Old, keep: Keep | None) -> bool:
     """Replace a file without an exchange. Its path is missing for a moment (decision 156). Returns False at EXDEV."""
+    spare, refuge = DISPLACED + secrets.token_hex(8).encode(), area if old.staging is None else old.staging
+    _require_safe_rename(spare, refuge)
     old.judge(child, directory)
     if stat.S_ISDIR(old.status.st_mode):
         os.rmdir(child, dir_fd=directory)
         return _replace(staged, area, child, directory, None, None, None)
-    spare, refuge = DISPLACED + secrets.token_hex(8).encode(), area if old.staging is None else old.staging
     _require_space(spare, refuge)
     if not _move_checked(child, directory, spare, refuge, old):
         return False
@@ -529,6 +531,17 @@ def _replace_in_steps(staged: bytes, area: int, child: bytes, directory: int, ol
         except (OSError, Raced):  # it can't be kept, and users may have written to the new file by now
             name_stray(spare, refuge, child)
     return is_placed
+
+
+def _require_safe_rename(spare: bytes, area: int) -> None:
+    """Try with a scratch file how a path gets its new file. Raises NoSafeRename, OSError."""
+    name, moved = HIDDEN + spare + b"-a", HIDDEN + spare + b"-b"
+    os.close(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600, dir_fd=area))
+    try:
+        rename_beneath(name, area, moved, area, RENAME_NOREPLACE | CONTENDED)
+        name = moved
+    finally:
+        os.unlink(name, dir_fd=area)
 
 
 def _require_space(spare: bytes, area: int) -> None:
