@@ -280,7 +280,7 @@ class Outcome(Judge):
         return is_private and was_closed and (is_disputed or 1 < len(directories) < len(states))
 
     def _explains(self, act: Act, state: State) -> bool:
-        """Whether a state is an act's, or that narrowed in a conflict which its user had not seen (decision 16)."""
+        """Whether a state is an act's, or that narrowed in a conflict which its user had not seen (decision 158)."""
         if self._gives(act.path, act.after, state):
             return True
         if state.secret is None or state.secret != act.after.secret:
@@ -290,7 +290,7 @@ class Outcome(Judge):
         limits = {one.after for one in files if any(map(one.is_concurrent, unseen))}
         results = {act.after}
         for _ in limits:
-            results |= {_narrowed(one, limit) for one in results for limit in limits}
+            results |= {less for one in results for limit in limits for less in _narrowed(one, limit)}
         return any(self._gives(act.path, one, state) for one in results)
 
     def _gives(self, path: str, written: State, state: State) -> bool:
@@ -336,14 +336,13 @@ class Outcome(Judge):
         return any(brought or has_copy or removal.is_concurrent(act) for removal in removals for act in inside)
 
 
-def _narrowed(file: State, limit: State) -> State:
-    """A file within another version's mode. A public one takes that version's owners, if its readers need them."""
-    narrower = file._replace(mode=file.mode & (limit.mode | 0o700))
-    if limit.uid in (0, file.uid) and (limit.gid == file.gid or not limit.mode & 0o077):
-        return narrower
-    if file.mode & ~limit.mode & 0o004 and (file.uid == limit.uid or same_content(file, limit)):
-        return narrower._replace(uid=limit.uid, gid=limit.gid)
-    return file
+def _narrowed(file: State, limit: State) -> Iterator[State]:
+    """A file within another version's rights: with its own owners, or with the other's if they get nothing new."""
+    mode, anybody = file.mode & limit.mode, limit.mode & limit.mode >> 3 & 0o7
+    yield file._replace(mode=mode if limit.gid == file.gid else mode & (0o700 | anybody * 0o011))
+    is_roots = file.uid == 0 and not file.mode & 0o022
+    if same_content(file, limit) or (file.mode & 0o444 == 0o444 and (file.uid == limit.uid or is_roots)):
+        yield file._replace(mode=mode, uid=limit.uid, gid=limit.gid)
 
 
 def _as_directory(state: State | None) -> State | None:
