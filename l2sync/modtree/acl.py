@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
-from typing import TypeAlias
+from functools import reduce
+from operator import and_
+from typing import NamedTuple, TypeAlias
 
 ACCESS_ACL = b"system.posix_acl_access"
 DEFAULT_ACL = b"system.posix_acl_default"
@@ -17,6 +19,14 @@ _ENTRY = struct.Struct("<HHI")
 
 AclEntry: TypeAlias = tuple[int, int, int]
 """Tag, permissions and id."""
+
+
+class Permissions(NamedTuple):
+    """All that decides a user's access to a file that he doesn't own. ``acl`` is empty if there is none."""
+
+    mode: int
+    gid: int
+    acl: bytes
 
 
 def acl_entries(acl: bytes) -> list[AclEntry]:
@@ -61,3 +71,31 @@ def keeping_denials(narrower: int, mode: int, acl: bytes) -> int:
 def without_mask(narrower: int, mode: int, acl: bytes) -> int:
     """As `keeping_denials`, with an empty mask: the list grants nothing."""
     return keeping_denials(narrower & ~0o070, mode, acl)
+
+
+def intersection(file: Permissions, limit: Permissions, max_mode: int) -> Permissions:
+    """A file's permissions within a mode, less all that ``limit`` may deny a user, whichever groups he is in."""
+    mode = keeping_denials(file.mode & max_mode, file.mode, file.acl)
+    own, granted = _grants(file._replace(mode=mode)), _grants(limit)
+    to_anybody = reduce(and_, (bits for (tag, _), bits in granted.items() if tag == GROUP), limit.mode & 0o7)
+    # Whom only the limit names counts among the file's others, and a user may be in any of its groups.
+    unnamed = [(tag, bits) for (tag, number), bits in granted.items() if (tag, number) not in own]
+    to_members = reduce(and_, (bits for tag, bits in unnamed if tag == USER), 0o7)
+    mode &= ~0o7 | reduce(and_, (bits for _, bits in unnamed), limit.mode & 0o7)
+
+    def denied(tag: int, number: int) -> int:
+        if tag not in (USER, GROUP_OBJ, GROUP):
+            return 0
+        bits = granted.get((GROUP, file.gid) if tag == GROUP_OBJ else (tag, number), to_anybody)
+        return mode >> 3 & 0o7 & ~(bits if tag == USER else bits & to_members)
+
+    entries = [(tag, bits & ~denied(tag, number), number) for tag, bits, number in acl_entries(file.acl)]
+    if not entries:
+        mode &= ~(denied(GROUP_OBJ, 0) << 3)
+    return Permissions(mode, file.gid, with_mode(with_entries(file.acl, entries), mode))
+
+
+def _grants(file: Permissions) -> dict[tuple[int, int], int]:
+    """The effective permissions by tag and id. The owning group counts as a named one. The first duplicate wins."""
+    entries = reversed(effective_entries(file.mode, file.acl))
+    return {(GROUP, file.gid) if tag == GROUP_OBJ else (tag, number): bits for tag, bits, number in entries}

@@ -26,6 +26,8 @@ CODED_HEAD = struct.Struct(">BBHIIqIQQQQHHBBBHI")
 """The fields before the path in a packed entry."""
 KIND_AT = 1
 """The offset of the kind in a packed entry."""
+RIGHTS_AT = slice(2, 12)
+"""The bytes of mode, owner and group in a packed entry."""
 _DOT = struct.Struct(">QQ")
 _ATTRIBUTES = struct.Struct(">2xHIIqI")
 _AFTER_ATTRIBUTES = struct.Struct(">QQQQHHBBBHI")

@@ -23,6 +23,8 @@ _OPENED = _GENERATION - 1
 """Its counter is the generation in which a user last opened the directory."""
 _CLOSINGS = range((1 << 64) - (1 << 29), _OPENED)
 """The ids of closings."""
+FILE_IDS = range((1 << 64) - (1 << 30), _CLOSINGS.start)
+"""The other reserved ids, for `rights_version`."""
 
 
 def generation(entry: Entry) -> int:
@@ -102,7 +104,7 @@ def _closings(version: VersionVector) -> list[tuple[int, int]]:
 
 def writes(version: VersionVector) -> list[tuple[int, int]]:
     """The dots of a vector, without those of reserved ids."""
-    return [dot for dot in version.dots if dot[0] < _CLOSINGS.start]
+    return [dot for dot in version.dots if dot[0] < FILE_IDS.start]
 
 
 def _attributes(entry: Entry) -> tuple[object, ...]:

@@ -15,6 +15,7 @@ from .generations import generation
 from .narrowing import narrowed
 from .opened_directory import as_marked
 from .paths import MAX_NAME, TreePath, child_path, name, parent
+from .rights_version import has_former_owner, in_next_owner_generation
 from .version import MOST_COUNT, MOST_DOTS, Order, VersionVector
 
 _RANK = {Kind.DIR: 4, Kind.FILE: 3, Kind.LINK: 2, Kind.TOMBSTONE: 0}
@@ -91,12 +92,14 @@ def resolve(siblings: Iterable[Entry]) -> Resolution:
 
     If a version includes another's dot, it was written to replace that one (dotted version vectors, Preguica et al.
     2012). Then the other neither wins nor leaves a conflict copy, even if a merge has extended its vector meanwhile.
+    A file that belongs to a former owner loses, whatever its `precedence` (decision 158).
     """
     versions = sorted(join(frozenset(siblings), frozenset()), key=precedence, reverse=True)
     if not versions:
         raise ValueError("nothing to choose from")
     fresh = [one for one in versions if not any(_seen(one, other) for other in versions)]
-    winner = fresh[0] if fresh else _of_replaced(versions)
+    entitled = [one for one in fresh if not any(has_former_owner(one, other) for other in fresh)]
+    winner = entitled[0] if fresh else _of_replaced(versions)
     copies: dict[TreePath, Entry] = {}
     vector = winner.version
     for loser in versions:
@@ -106,6 +109,8 @@ def resolve(siblings: Iterable[Entry]) -> Resolution:
         if loser is not winner and _worth_keeping(loser, winner) and not any(_seen(loser, v) for v in versions):
             copy = copy_of(loser)
             copies.setdefault(copy.path, copy)
+    if fresh and winner is not fresh[0]:  # the result has to supersede the winner that agents of 0.2.0 choose
+        vector = in_next_owner_generation(vector)
     winner = _with_kept_dot(narrowed(winner, versions, vector))
     return Resolution(winner, tuple(copies[path] for path in sorted(copies)))
 

@@ -1,7 +1,7 @@
-"""Keeps the winner of a conflict from undoing a concurrent narrowing of a file's rights (decision 16). Pure.
+"""Keeps the winner of a conflict from undoing a concurrent narrowing of a file's rights (decision 158). Pure.
 
 The narrowed winner keeps its dot, and its vector gets a mark. So it supersedes what agents of 0.2.0 make of the same
-versions. Each narrowing clears a mode bit and sets none, so repeated merges end.
+versions. A narrowing sets no mode bit, and copies owners only from a later rights version, so repeated merges end.
 """
 
 from __future__ import annotations
@@ -9,71 +9,68 @@ from __future__ import annotations
 import stat
 from collections.abc import Iterable
 
-from blake3 import blake3
 from msgspec.structs import replace
 
-from .acl import ACCESS_ACL, keeping_denials, with_mode
+from .acl import ACCESS_ACL, Permissions, intersection
 from .entry import OWNER_NAMES, Entry
-from .opened_directory import FILES, NOT_OWNER, is_marked
+from .opened_directory import is_marked
 from .replicas import lineage
-from .version import MOST_COUNT, MOST_DOTS, VersionVector
+from .rights_version import CAPABILITY, has_unseen_change, is_rival, rights, with_narrowing
+from .version import VersionVector
 
 _ALL_READ = 0o444
+_SET_ID = stat.S_ISUID | stat.S_ISGID
 _OF_USERS = (ACCESS_ACL, OWNER_NAMES)
 
 
 def narrowed(winner: Entry, versions: Iterable[Entry], vector: VersionVector) -> Entry:
-    """The winner with the merged ``vector``, and without the rights that a concurrent version denies."""
+    """The winner with the merged ``vector``, and without the rights that a concurrent change denies."""
     file = winner
-    for loser in versions if winner.kind in FILES else ():
-        if loser.mode != winner.mode and _limits(loser, winner):
-            file = _within(file, loser)
-    if file.mode == winner.mode:
-        return replace(winner, version=vector)
-    count = vector.counter(_mark(file))
-    if len(vector.dots) >= MOST_DOTS // 2:  # a full vector drops its lowest counters
-        count = max(counter for _, counter in vector.dots)
-    return replace(file, version=vector.advance(_mark(file), min(count + 1, MOST_COUNT)))
+    for loser in versions:
+        if rights(loser) == rights(file) or loser is winner or not is_rival(loser, winner):
+            continue
+        is_own_change = file is not winner or has_unseen_change(winner, loser)
+        if has_unseen_change(loser, winner):
+            file = _within(file, loser, is_stale=not is_own_change)
+        elif not is_own_change and _may_be_unmarked_change(loser, winner):
+            file = _within(file, loser, is_stale=False)
+    return replace(file, version=vector if rights(file) == rights(winner) else with_narrowing(vector, file))
 
 
-def _mark(file: Entry) -> int:
-    """The replica id under which a vector counts the narrowings to this file's mode."""
-    return int.from_bytes(blake3(b"narrowed %d" % (file.mode & NOT_OWNER)).digest(length=8), "big")
-
-
-def _limits(loser: Entry, winner: Entry) -> bool:
-    """Whether the loser has rights that a member's user gave to the same file, unknown to the winner's writer."""
-    if loser.kind is not winner.kind or loser.found or is_marked(loser):
+def _may_be_unmarked_change(loser: Entry, winner: Entry) -> bool:
+    """Whether the loser's other rights may be new, although no mark shows it: agents of 0.2.0 make none."""
+    if is_marked(loser) or winner.version.counter(loser.dot[0]) >= loser.dot[1]:
         return False
-    if winner.version.counter(loser.dot[0]) >= loser.dot[1]:
-        return loser.version.counter(_mark(loser)) > winner.version.counter(_mark(loser))
-    if not lineage(loser.dot[0]) and loser.mtime_ns == winner.mtime_ns and loser.same_content(winner):
-        return False  # a repeat yields to a change of the attributes (decision 139)
-    return any(winner.version.counter(replica) for replica, _ in loser.version.dots)
+    # A repeat yields to a change of the attributes (decision 139).
+    return bool(lineage(loser.dot[0])) or loser.mtime_ns != winner.mtime_ns or not loser.same_content(winner)
 
 
-def _within(file: Entry, limit: Entry) -> Entry:
-    """A file with no more rights than ``limit``, if that keeps out no reader whom both admit. Else it is unchanged."""
-    # Whoever may read a file may execute a copy of it, so a concurrent `chmod +x` stays.
-    mode = file.mode & (limit.mode | (limit.mode & _ALL_READ) >> 2 | ~NOT_OWNER)
-    same_classes = (file.gid, with_mode(_acl(file), 0)) == (limit.gid, with_mode(_acl(limit), 0))
-    if limit.uid in (0, file.uid) and (same_classes or not limit.mode & NOT_OWNER):
-        return _chmod(file, mode)
-    ends_public = file.mode & _ALL_READ == _ALL_READ and not _acl(file) and not limit.mode & stat.S_IROTH
-    # Nobody becomes the owner of content that another user wrote.
-    if not ends_public or (file.uid != limit.uid and not file.same_content(limit)):
-        return file
-    xattrs = [one for one in file.xattrs if one[0] not in _OF_USERS]
-    xattrs += (one for one in limit.xattrs if one[0] in _OF_USERS)
-    file = replace(file, uid=limit.uid, gid=limit.gid, xattrs=tuple(sorted(xattrs)))
-    return _chmod(file, mode & ~(stat.S_ISUID | stat.S_ISGID))
+def _within(file: Entry, limit: Entry, is_stale: bool) -> Entry:
+    """A file that gives nobody but its owner more than ``limit``. ``is_stale``: only that has changed the rights."""
+    xattrs, of_limit, allowed = dict(file.xattrs), dict(limit.xattrs), limit.mode
+    if xattrs.get(CAPABILITY) != of_limit.get(CAPABILITY):
+        xattrs.pop(CAPABILITY, None)
+    if (file.uid, file.gid) != (limit.uid, limit.gid):
+        allowed &= ~_SET_ID
+    if not (is_stale or file.mode & allowed & _SET_ID or CAPABILITY in xattrs):
+        # Whoever may read a file may execute a copy of it, so a concurrent `chmod +x` stays.
+        allowed |= (allowed & _ALL_READ) >> 2
+    if is_stale and _may_take_owners(file, limit):
+        xattrs = {key: value for key, value in xattrs.items() if key not in _OF_USERS}
+        xattrs |= {key: value for key, value in limit.xattrs if key in _OF_USERS}
+        file, allowed = replace(file, uid=limit.uid, gid=limit.gid, mode=limit.mode), allowed & file.mode
+    mode, _, acl = intersection(
+        Permissions(file.mode, file.gid, xattrs.get(ACCESS_ACL, b"")),
+        Permissions(limit.mode | allowed, limit.gid, of_limit.get(ACCESS_ACL, b"")),
+        allowed,
+    )
+    return replace(file, mode=mode, xattrs=tuple(sorted((xattrs | {ACCESS_ACL: acl} if acl else xattrs).items())))
 
 
-def _acl(file: Entry) -> bytes:
-    return dict(file.xattrs).get(ACCESS_ACL, b"")
-
-
-def _chmod(file: Entry, mode: int) -> Entry:
-    mode = keeping_denials(mode, file.mode, _acl(file))
-    xattrs = tuple((key, with_mode(value, mode) if key == ACCESS_ACL else value) for key, value in file.xattrs)
-    return replace(file, mode=mode, xattrs=xattrs)
+def _may_take_owners(file: Entry, limit: Entry) -> bool:
+    """Whether the other's owners and ACL show nobody new content, and make nobody the owner of what a user wrote."""
+    if is_marked(file) or is_marked(limit):
+        return False
+    is_public = file.mode & _ALL_READ == _ALL_READ and ACCESS_ACL not in dict(file.xattrs)
+    is_roots = file.uid == 0 and not file.mode & (stat.S_IWGRP | stat.S_IWOTH)
+    return file.same_content(limit) or (is_public and (file.uid == limit.uid or is_roots))

@@ -1,4 +1,4 @@
-"""A concurrent touch or edit doesn't undo a `chmod` that narrows a file's rights (decision 16). Real stores."""
+"""A concurrent touch or edit doesn't undo a change that narrows a file's rights (decision 16). Real stores."""
 
 from __future__ import annotations
 
@@ -6,7 +6,11 @@ import os
 
 import pytest
 
-from .opened import USER, mode, world, write
+from l2sync.modtree.acl import ACCESS_ACL, GROUP_OBJ, acl_entries
+from l2sync.modtree.acl import USER as NAMED_USER
+from tests.rig.packed_acl import acl
+
+from .opened import FORMER_OWNER, USER, mode, world, write
 
 __all__ = ["world"]
 
@@ -51,3 +55,62 @@ def test_a_second_edit_that_has_not_seen_the_chmod_is_narrowed_too(world):
     world.start(world.hosts[1])
     world.converge()
     assert {(one.read_bytes(), mode(one)) for one in pages} == {(b"second", 0o600)}
+
+
+def set_rights(path, bits, uid, gid, *readers):
+    os.chown(path, uid, gid)
+    if readers:
+        os.setxattr(path, ACCESS_ACL, acl(bits, *((NAMED_USER, 4, one) for one in readers), (GROUP_OBJ, 4, 0)))
+    path.chmod(bits)
+
+
+def rights(path):
+    entries = acl_entries(os.getxattr(path, ACCESS_ACL)) if os.listxattr(path) else ()
+    readers = (number for tag, bits, number in entries if tag == NAMED_USER and bits)
+    return mode(path), path.stat().st_uid, path.stat().st_gid, *readers
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("content", [b"page", b"edited"], ids=["touch", "edit"])
+@pytest.mark.parametrize(
+    ("before", "after", "edited"),
+    [
+        pytest.param((0o600, USER, USER), (0o600, 0, 0), None, id="chown"),
+        pytest.param((0o644, 0, 0), (0o640, USER, USER), (0o640, USER, USER), id="chown of root's file"),
+        pytest.param((0o640, 0, FORMER_OWNER), (0o640, 0, USER), (0o600, 0, FORMER_OWNER), id="chgrp"),
+        pytest.param((0o640, 0, 0, USER, FORMER_OWNER), (0o640, 0, 0, USER), (0o640, 0, 0, USER), id="setfacl"),
+        pytest.param((0o4755, 0, 0), (0o755, 0, 0), (0o755, 0, 0), id="chmod u-s"),
+    ],
+)
+def test_a_later_write_gives_no_revoked_right_back(world, content, before, after, edited):
+    """``edited``: the rights of the edit, or None if it becomes the conflict copy."""
+    pages = [one / "page" for one in world.closed]
+    for step in before, after:
+        set_rights(pages[0], *step)
+        world.scan(0)
+        world.converge()
+        if step is before:
+            world.away(1)
+    pages[1].write_bytes(content)
+    os.utime(pages[1], (LATER, LATER))
+    world.start(world.hosts[1])
+    world.converge()
+    expected = (content, edited) if edited and content != b"page" else (b"page", after)
+    assert {(one.read_bytes(), rights(one)) for one in pages} == {expected}
+    assert {b"page", content} <= world.contents()
+
+
+@pytest.mark.root
+def test_a_chown_counts_if_it_is_scanned_with_an_edit(world):
+    pages = [one / "page" for one in world.closed]
+    os.chown(pages[0], USER, USER)
+    world.scan(0)
+    world.converge()
+    world.away(1)
+    os.chown(pages[0], 0, 0)
+    pages[0].write_bytes(b"root's")
+    world.scan(0)
+    write(pages[1], b"forged", LATER)
+    world.start(world.hosts[1])
+    world.converge()
+    assert {(one.read_bytes(), one.stat().st_uid) for one in pages} == {(b"root's", 0)}

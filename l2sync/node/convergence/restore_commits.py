@@ -15,6 +15,7 @@ from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, only_time, 
 from l2sync.modtree.generations import with_generation
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.packed_entries import Item, PackedEntries
+from l2sync.modtree.rights_version import with_rights_version
 from l2sync.modtree.tree import packed_at
 from l2sync.node.api import Answer, BatchKey, Commit, Committed, DiskEvent, Request
 from l2sync.node.api.requests import CommitRestoreRequest, IssueRestoreRequest, RestoreWrite
@@ -77,6 +78,7 @@ class RestoreCommits(Component):
         for path, wanted, old, is_pointer in writes:
             seen = wanted or Observation(path=path, kind=Kind.TOMBSTONE, size=wall)
             entry = to_entry(seen, old, *counter.next_dot(path, old, is_pointer), self.ctx.name)
+            entry = with_rights_version(entry, old)
             if entry.kind is Kind.DIR:
                 entry = with_generation(entry, old, bool(shared.setup.exclude))
             items.append(entry if is_pointer else pack_entry(entry))

@@ -27,7 +27,7 @@ from l2sync.modtree import (
     merge,
     to_entry,
 )
-from l2sync.modtree.codec import pack_deletions, pack_scanned, with_dots
+from l2sync.modtree.codec import RIGHTS_AT, pack_deletions, pack_scanned, with_dots
 from l2sync.modtree.generations import with_generation
 from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, can_be_restricted, lifted, opens, while_unreadable
 from l2sync.modtree.order import follows_pointer
@@ -37,6 +37,7 @@ from l2sync.modtree.packed_observations import ObservationQueue, PackedObservati
 from l2sync.modtree.paths import parents
 from l2sync.modtree.renames import moved_content
 from l2sync.modtree.repeats import as_repeat
+from l2sync.modtree.rights_version import with_rights_version
 from l2sync.modtree.tree import entries_at, packed_at, put_packed
 from l2sync.native.batch_loops import inspect_entries
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
@@ -306,8 +307,8 @@ class SharedTree:
     ) -> list[Kind | None]:
         """The kind of each observation that needs none of the rules of `_write`; None for any other.
 
-        Those are new content at an unknown path or over a plain entry, and the deletion of a plain file.
-        ``known``: see `packed_at`.
+        Those are new content at an unknown path or over a plain entry with the same rights, and the deletion of a
+        plain file. ``known``: see `packed_at`.
         """
         if len(distinct := set(scanned.paths)) < len(scanned):
             return [None] * len(scanned)
@@ -315,8 +316,8 @@ class SharedTree:
         new, (plain, _, former, _) = inspect_entries(scanned.items)[2], inspect_entries(known)
         rows = zip(scanned.paths, scanned.items, new, known, plain, former, strict=True)
         return [
-            None if path in special or not (old is None or is_plain) else _plain_kind(item, chunks, replaced, moved)
-            for path, item, chunks, old, is_plain, replaced in rows
+            None if path in special or not (old is None or is_plain) else _plain_kind(item, chunks, old, last, moved)
+            for path, item, chunks, old, is_plain, last in rows
         ]
 
     def _follow_pointers(self, paths: list[TreePath], kind: Kind) -> bool:
@@ -370,7 +371,7 @@ class SharedTree:
             is_pointer = is_renamed or (not self.first and follows_pointer(seen, self.unsent.pointers))
             replica, count = self.write_counter.next_dot(seen.path, old, is_pointer)
             entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, by)
-            entry = as_repeat(entry) if repeats and not entry.found else entry
+            entry = as_repeat(entry) if repeats and not entry.found else with_rights_version(entry, old)
         if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
             entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
         if entry.kind is Kind.DIR:
@@ -555,14 +556,16 @@ class SharedTree:
         return digests
 
 
-def _plain_kind(item: Seen, chunks: bytes, replaced: bytes | None, moved: Set[bytes]) -> Kind | None:
-    """See `SharedTree._plain_kinds`. ``chunks``: those of a packed item; ``replaced``: of the known plain file."""
+def _plain_kind(item: Seen, chunks: bytes, old: bytes | None, replaced: bytes | None, moved: Set[bytes]) -> Kind | None:
+    """See `SharedTree._plain_kinds`. ``chunks``: those of a packed item; ``replaced``: of the plain file ``old``."""
     if not isinstance(item, bytes):
         if item.kind is _TOMBSTONE and replaced is not None and not item.size:
             return _TOMBSTONE
         if item.kind is not _FILE or item.xattrs or item.link_group:
             return None
         chunks = item.chunks
+    if old is not None and (item if isinstance(item, bytes) else pack_scanned(item))[RIGHTS_AT] != old[RIGHTS_AT]:
+        return None
     return _FILE if replaced != chunks and chunks not in moved else None
 
 

@@ -1,28 +1,35 @@
-"""The rights of a file that wins a conflict (decision 16)."""
+"""The rights of a file that wins a conflict (decision 158)."""
 
 from __future__ import annotations
 
-import struct
+import random
 from functools import reduce
-from itertools import permutations
+from itertools import permutations, product
 
 import pytest
 from msgspec.structs import replace
 
 from l2sync.modtree import Entry, Kind, VersionVector, merge, tree_path
-from l2sync.modtree.acl import ACCESS_ACL
+from l2sync.modtree.acl import ACCESS_ACL, GROUP, GROUP_OBJ, acl_entries
+from l2sync.modtree.acl import USER as NAMED_USER
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.opened_directory import owner_only
 from l2sync.modtree.repeats import as_repeat
+from l2sync.modtree.rights_version import CAPABILITY, with_reissued_change, with_rights_version
+from tests.rig import packed_acl
 
 WEB, USER = 33, 1000
 BASE = Entry(path=tree_path(b"f"), kind=Kind.FILE, mode=0o644, version=VersionVector(((9 << 40, 1),)), author="a")
 
 
-def written(host, mode=0o644, uid=0, gid=0, over=BASE, **fields):
-    """A write over a version. That of the host with the greater number wins."""
+def unmarked(host, mode=0o644, uid=0, gid=0, over=BASE, **fields):
+    """A write over a version, as 0.2.0 makes it. That of the host with the greater number wins."""
     dot = host << 40, over.version.counter(host << 40) + 1
     return replace(over, mode=mode, uid=uid, gid=gid, dot=dot, version=over.version.advance(*dot), **fields)
+
+
+def written(*arguments, over=BASE, **fields):
+    return with_rights_version(unmarked(*arguments, over=over, **fields), over)
 
 
 def merged(one, other):
@@ -31,31 +38,112 @@ def merged(one, other):
 
 
 def acl(mask, others):
-    entries = (1, 6, 0), (2, 4, WEB), (4, 4, 0), (0x10, mask, 0), (0x20, others, 0)
-    return ((ACCESS_ACL, b"\2\0\0\0" + b"".join(struct.pack("<HHI", *one) for one in entries)),)
+    return ((ACCESS_ACL, packed_acl.acl(0o600 | mask << 3 | others, (NAMED_USER, 4, WEB), (GROUP_OBJ, 4, 0))),)
 
 
 @pytest.mark.parametrize(
-    ("loser", "winner", "touched", "edited"),
+    ("before", "after", "touched", "edited"),
     [
-        ((0o640, 0, WEB), (0o664, 0, WEB), (0o640, 0, WEB), (0o640, 0, WEB)),
-        ((0o640, 0, WEB), (0o644, 0, 0), (0o640, 0, WEB), (0o640, 0, WEB)),
-        ((0o750, 0, WEB), (0o2755, 0, 0), (0o750, 0, WEB), (0o750, 0, WEB)),
-        ((0o600, WEB, WEB), (0o644, 0, 0), (0o600, WEB, WEB), (0o644, 0, 0)),
-        ((0o600, 0, 0), (0o644, USER, USER), (0o600, USER, USER), (0o600, USER, USER)),
-        ((0o600, WEB, WEB), (0o640, 0, WEB), (0o640, 0, WEB), (0o640, 0, WEB)),
-        ((0o644, 0, 0), (0o755, 0, 0), (0o755, 0, 0), (0o755, 0, 0)),
+        ((0o664, 0, WEB), (0o640, 0, WEB), (0o640, 0, WEB), (0o640, 0, WEB)),
+        ((0o644, 0, 0), (0o640, 0, WEB), (0o640, 0, WEB), (0o640, 0, WEB)),
+        ((0o2755, 0, 0), (0o2750, 0, WEB), (0o750, 0, WEB), (0o750, 0, WEB)),
+        ((0o644, 0, 0), (0o600, WEB, WEB), (0o600, WEB, WEB), (0o600, WEB, WEB)),
+        ((0o664, 0, USER), (0o664, WEB, WEB), (0o664, WEB, WEB), (0o644, 0, USER)),
+        ((0o600, 0, 0), (0o600, WEB, WEB), (0o600, WEB, WEB), (0o600, 0, 0)),
+        ((0o640, 0, USER), (0o640, 0, WEB), (0o640, 0, WEB), (0o600, 0, USER)),
+        ((0o4755, 0, 0), (0o444, 0, 0), (0o444, 0, 0), (0o444, 0, 0)),
+        ((0o600, 0, 0), (0o644, 0, 0), (0o600, 0, 0), (0o600, 0, 0)),
     ],
 )
-def test_whoever_could_read_both_versions_can_read_the_result(loser, winner, touched, edited):
+def test_a_write_with_the_former_rights(before, after, touched, edited):
+    base = written(8, *before)
     for size, expected in enumerate((touched, edited)):
-        result = merged(written(1, *loser), written(2, *winner, size=size))
+        result = merged(written(1, *after, over=base), written(2, *before, over=base, size=size))
         assert (result.mode, result.uid, result.gid, result.size) == (*expected, size)
+
+
+@pytest.mark.parametrize("write", [written, unmarked])
+@pytest.mark.parametrize(
+    ("loser", "winner", "mode"),
+    [
+        ((0o640, 0, 0), (0o755, 0, 0), 0o750),
+        ((0o4744, 0, 0), (0o4755, 0, 0), 0o4744),
+        ((0o664, WEB, WEB), (0o664, USER, USER), 0o644),
+        ((0o600, 0, 0), (0o644, USER, USER), 0o600),
+    ],
+)
+def test_two_changes_leave_what_both_allow(write, loser, winner, mode):
+    result = merged(write(1, *loser), write(2, *winner))
+    assert (result.mode, result.uid, result.gid) == (mode, *winner[1:])
+
+
+def test_former_rights_narrow_nothing():
+    base = written(8, 0o600)
+    assert merged(written(1, 0o600, over=base, size=1), written(2, over=base)).mode == 0o644
+
+
+def test_a_removed_capability_stays_removed():
+    base = written(8, xattrs=((CAPABILITY, b"x"),))
+    assert merged(written(1, over=base, xattrs=()), written(2, over=base)).xattrs == ()
+
+
+def test_nothing_that_a_former_owner_does_gives_him_the_file_back():
+    his = written(8, 0o600, USER)
+    result = taken = written(1, 0o600, WEB, over=his)
+    for size, mode in enumerate((0o600, 0o666, 0o644), 1):
+        his = written(2, mode, USER, over=his, size=size, mtime_ns=size)
+        earlier_release = replace(his, version=his.version.join(result.version))
+        result, (copy,) = merge(result, his)
+        assert (result.look(), copy.look()) == (taken.look(), his.look())
+        assert supersedes(result, earlier_release)
+    assert merged(result, written(1, 0o600, USER, over=taken)).uid == USER
+
+
+def test_the_later_write_wins_if_the_owner_is_the_same_again():
+    base = written(8, uid=WEB)
+    later = written(2, uid=WEB, over=base, size=1)
+    assert merged(written(1, uid=WEB, over=written(1, over=base)), later).look() == later.look()
+
+
+def test_a_reissued_change_is_not_taken_for_one_that_a_rollback_has_undone():
+    lost, new, dot = written(1, 0o666, over=written(1, 0o664)), written(1, 0o600), (2 << 40, 2)
+    new = replace(new, dot=dot, version=with_reissued_change(new.version.advance(*dot), 1 << 40, 0, dot))
+    assert merged(new, written(3, 0o666, over=lost)).mode == 0o600
+
+
+def access(file, user, groups):
+    """The read and write bits that Linux gives a user who isn't the owner."""
+    mask = file.mode >> 3 & 7
+    entries = (mask and acl_entries(dict(file.xattrs).get(ACCESS_ACL, b""))) or [(GROUP_OBJ, mask, 0)]
+    own = [bits for tag, bits, number in entries if (tag, number) == (NAMED_USER, user)]
+    by_group = [bits for tag, bits, number in entries if {GROUP_OBJ: file.gid, GROUP: number}.get(tag) in groups]
+    granted = [bits & mask for bits in own or by_group] or [file.mode]
+    return {bit for bit in (2, 4) for bits in granted if bits & bit}
+
+
+def test_no_user_keeps_a_revoked_right_or_gets_to_read_new_content():
+    rng = random.Random(0)
+
+    def any_rights():
+        mode = 0o600 | rng.randrange(64)
+        named = [(tag, rng.randrange(8), id_) for tag in (NAMED_USER, GROUP) for id_ in (1, 2) if rng.random() < 0.3]
+        xattrs = ((ACCESS_ACL, packed_acl.acl(mode, *named, (GROUP_OBJ, rng.randrange(8), 0))),) if named else ()
+        return {"mode": mode, "gid": rng.choice((1, 2)), "xattrs": xattrs}
+
+    for _ in range(3000):
+        first, second = any_rights(), any_rights()
+        base = rng.choice((BASE, written(8, **second)))
+        loser, winner = written(1, over=base, **first), written(2, over=base, size=rng.randrange(2), **second)
+        result = merged(loser, winner)
+        for who in product((1, 2, 3), ((), (1,), (2,), (1, 2))):
+            assert access(result, *who) <= access(loser, *who)
+            assert not winner.size or access(result, *who) - {2} <= access(winner, *who)
 
 
 @pytest.mark.parametrize("xattrs", [(), acl(6, 4)])
 def test_the_acl_fits_the_mode(xattrs):
-    result = merged(written(1, 0o640, xattrs=acl(4, 0)), written(2, 0o664, xattrs=xattrs))
+    base = written(8, 0o664, xattrs=xattrs)
+    result = merged(written(1, 0o640, over=base, xattrs=acl(4, 0)), written(2, 0o664, over=base, size=1))
     assert (result.mode, result.xattrs) == (0o640, acl(4, 0))
 
 
@@ -65,7 +153,7 @@ def test_the_acl_fits_the_mode(xattrs):
         written(1, 0o600, author="?b"),
         written(1, 0o600, over=replace(BASE, version=VersionVector())),
         owner_only(written(1)),
-        as_repeat(written(1, 0o600)),
+        as_repeat(unmarked(1, 0o600)),
     ],
     ids=["found", "another file", "restricted", "repeat"],
 )
@@ -74,7 +162,7 @@ def test_what_narrows_nothing(loser):
 
 
 def test_all_orders_give_the_same_rights():
-    versions = written(1, 0o660), written(2, 0o644), written(3, 0o666), written(3, 0o666, over=written(3))
+    versions = written(1, 0o660), written(2, 0o646), written(3, 0o666), written(3, 0o666, over=written(3))
     results = {reduce(merged, order) for order in permutations(versions)}
     results.add(merged(merged(versions[0], versions[3]), merged(versions[1], versions[3])))
     assert {(one.mode, one.dot) for one in (*results, reduce(merged, results))} == {(0o640, versions[3].dot)}
