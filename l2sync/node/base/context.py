@@ -103,6 +103,8 @@ class Context:
     """The time (ns) of the last `handle_timer`. Deadlines count from here, so asking for them does not move them."""
     features: Feature = ALL_FEATURES
     """The features that this node announces. Tests set fewer before the start, to stand for an older agent."""
+    departed: set[str] = field(default_factory=set)
+    """The known nodes that a user has had forgotten, and that have not been online since. It is not saved."""
     _acquainted: bool = False
     by_tag: dict[int, SharedTree] = field(default_factory=dict)
 

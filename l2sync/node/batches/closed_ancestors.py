@@ -50,6 +50,7 @@ from .incoming_batch import IncomingBatch
 from .merge_plan import MergePlan, is_news
 
 _DIR = Kind.DIR
+_WITH_CONTENT = FILES | {Kind.LINK}
 
 
 def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry]:
@@ -97,9 +98,33 @@ def possible_openers(shared: SharedTree, closed: Entry, opened: Entry) -> set[in
     return {lineage(one) for one in later if one not in derived and not shared.write_counter.is_own(one)}
 
 
-def is_other_file(mine: Entry | None, theirs: Entry) -> bool:
-    """Whether their entry is a file whose content is not at its path here."""
-    return theirs.kind in FILES and (mine is None or not mine.same_content(theirs))
+def sessions_of(ctx: Context, shared: SharedTree, openers: Set[int]) -> list[int]:
+    """The sessions of those possible openers that can be asked."""
+    online = {lineage(state.replica): peer.session for peer, state in ctx.sharing(shared)}
+    return [online[one] for one in sorted(openers & online.keys())]
+
+
+def awaited_hosts(ctx: Context, shared: SharedTree, openers: Set[int]) -> list[str]:
+    """The names of the nodes that may be among the openers, and can't be asked now, but later.
+
+    A lineage doesn't tell its node, so any that is away or left out may be the one. If there is none, the lineage has
+    ended with its index, and nobody can tell any more what it has removed.
+    """
+    if len(sessions_of(ctx, shared, openers)) == len(openers):
+        return []
+    away = {name for name in ctx.absent() - ctx.departed if not ctx.cluster.cluster_state.bans.banned(name)}
+    unheard = (peer.name for peer in ctx.online() if not peer.pinged)
+    return sorted(away.union(unheard, (peer.name for peer, _ in ctx.left_out(shared))))
+
+
+def wait_reason(hosts: Sequence[str]) -> str:
+    """Why a symbolic link waits for the `awaited_hosts`, and the remedy."""
+    return f"{' or '.join(hosts)} may have removed this link while it was private; bring back, forget or ban that host"
+
+
+def is_other_content(mine: Entry | None, theirs: Entry) -> bool:
+    """Whether their entry is a file or symbolic link whose content is not at its path here."""
+    return theirs.kind in _WITH_CONTENT and (mine is None or not mine.same_content(theirs))
 
 
 def keep_closed(plan: MergePlan, closed: Iterable[Entry]) -> None:

@@ -1,6 +1,7 @@
 """Asks those who opened a directory about files that come from a node on which it is still closed (decision 135).
 
 A node may have an opening, but neither a file nor its removal, which came first. Only the opener knows both.
+Symbolic links count as files here. They can't be restricted, so they wait for an opener that is away.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
 from l2sync.frames import Digests
-from l2sync.modtree import Entry, TreePath, ancestors, child_path, tree_path
+from l2sync.modtree import Entry, Kind, TreePath, ancestors, child_path, tree_path
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.overtaken import is_overtaken
 from l2sync.modtree.replicas import lineage
@@ -18,7 +19,7 @@ from l2sync.node.api import BatchKey
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import is_other_file, opened_here, possible_openers
+from .closed_ancestors import awaited_hosts, is_other_content, opened_here, possible_openers, sessions_of, wait_reason
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
 from .pointer_filter import CATCHING_UP
@@ -53,6 +54,8 @@ class _Inquiry:
     doubt: _Doubt
     probes: list[Probe]
     """One for each opener that is online."""
+    awaited: list[str]
+    """The `awaited_hosts` when the probes were made."""
     replied_at: int
     due: int = 0
     """When requests are repeated."""
@@ -86,10 +89,10 @@ class OpenerInquiries:
             return False
         inquiry = self._inquiries.get(batch.key)
         if inquiry is None or not inquiry.doubt.covers(doubt):
-            online = {lineage(state.replica): peer.session for peer, state in self.ctx.sharing(batch.shared)}
-            sessions = (online[one] for one in sorted(doubt.openers & online.keys()))
+            sessions = sessions_of(self.ctx, batch.shared, doubt.openers)
             probes = [Probe(session, next(self._numbers), list(map(place_of, doubt.files))) for session in sessions]
-            inquiry = self._inquiries[batch.key] = _Inquiry(batch.shared, doubt, probes, now)
+            awaited = awaited_hosts(self.ctx, batch.shared, doubt.openers)
+            inquiry = self._inquiries[batch.key] = _Inquiry(batch.shared, doubt, probes, awaited, now)
             self._request(inquiry, False, now)
         return not inquiry.is_over(now)
 
@@ -110,6 +113,11 @@ class OpenerInquiries:
         from_opener = inquiry.outdated | (inquiry.shown & doubt.stale)
         left_out = files & from_opener if inquiry.is_answered else set(files)
         batch.put_off.update(dict.fromkeys(sorted(left_out), CATCHING_UP))
+        for path in sorted(files - left_out) if inquiry.awaited else ():
+            if doubt.files[path].kind is Kind.LINK:
+                left_out.add(path)
+                batch.put_off[path] = wait_reason(inquiry.awaited)
+                batch.shared.path_failures.cannot_apply(path, batch.put_off[path], b"", now)
         batch.shared.caught_up.skip(sorted(left_out), now)
         is_one_away = len(inquiry.probes) < len(inquiry.doubt.openers)
         unconfirmed = doubt.unopened | (files - inquiry.shown if is_one_away else set())
@@ -165,7 +173,7 @@ def _doubt_about(ctx: Context, batch: IncomingBatch) -> _Doubt:
     for entry in batch.relevant if pairs else ():
         above, mine = openers.keys() & ancestors(entry.path), shared.tree.get(entry.path)
         overtaken = is_overtaken(mine, entry, (pair for pair in pairs if pair[0].path in above), sender)
-        if above and (overtaken or is_other_file(mine, entry)) and is_news(mine, entry):
+        if above and (overtaken or is_other_content(mine, entry)) and is_news(mine, entry):
             doubt.files[entry.path] = entry
             doubt.openers.update(*(openers[path] for path in above))
             if above & lost:

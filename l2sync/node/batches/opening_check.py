@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Set
 from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
@@ -37,6 +37,7 @@ from l2sync.modtree.order import must_follow
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .closed_ancestors import as_directory
+from .link_inquiry import LinkInquiry
 from .merge_plan import MergePlan
 from .probe import MAX_PREFIX, Probe, digest_in_pieces, parts, place_of
 
@@ -52,7 +53,8 @@ class _Difference:
     """A path that exists here, and that the peer has in another version.
 
     It is settled when the peer has merged ``mine``, and this node the result. The first step matters only for a file,
-    which the peer may restrict. Later writes of either node don't count, so that a busy file holds up nothing.
+    which the peer may restrict, and for a link about which it asks other openers. Later writes of either node don't
+    count, so that a busy file holds up nothing.
     """
 
     mine: tuple[int, int]
@@ -86,8 +88,8 @@ class OpeningCheck:
     began: int
     sends_only: bool
     """Whether the peer merges nothing."""
-    is_relayed: bool
-    """Whether a third node may be the opener. Then the peer may have missed a file as well as its removal."""
+    other_openers: Set[int]
+    """The lineages of third nodes that may be the opener. If any, the peer may have missed a file and its removal."""
     lost: set[TreePath]
     """The openings that no user has made: this node's directory has only lost a conflict."""
     due: int = 0
@@ -100,6 +102,7 @@ class OpeningCheck:
     """New content and wider rights below those of them that also keep somebody out."""
     peer: Peer | None = None
     """The paths that it excludes are not compared: see `without_unverifiable_openings`."""
+    link_inquiry: LinkInquiry = field(default_factory=LinkInquiry)
     _differences: dict[TreePath, _Difference] = field(default_factory=dict)
     _added: set[TreePath] = field(default_factory=set)
 
@@ -131,7 +134,7 @@ class OpeningCheck:
         for path in found.offer:
             if any(digests.get(path, b"")):
                 self._add(tree.get(path), digests[path])
-        all_count = self.is_relayed or self.shared.stale_rejoin is not None
+        all_count = bool(self.other_openers) or self.shared.stale_rejoin is not None
         for top in found.lacking if all_count or self.lost or tree.conflicts else ():
             # An opener has never seen these, unless it has forgotten their deletion. But a copy may be of what it has.
             for path in tree.paths(top):
@@ -162,7 +165,7 @@ class OpeningCheck:
             if is_lifted(mine := self.shared.tree.get(entry.path), entry):
                 continue  # the lift covers the peer's restriction, which may have another reason: it has to merge that
             may_restrict = mine is not None and mine.kind in FILES and (entry.deleted or not self.sends_only)
-            if not may_restrict or _includes(entry, one.mine):
+            if not (may_restrict or self._needs_openers(mine)) or _includes(entry, one.mine):
                 one.theirs = entry.version
 
     def note_added(self, paths: Iterable[TreePath]) -> None:
@@ -213,12 +216,26 @@ class OpeningCheck:
             # The store gives a private directory to a new owner only if the other files in it are marked.
             if is_marked(entry) or (is_private and self.withheld.get(entry.path, entry).uid == entry.uid):
                 return True
-        new = self.withheld.get(entry.path)
+        new = None if self._is_doubtful(entry, difference) else self.withheld.get(entry.path)
         if new is not None and entry.kind not in FILES and not (opens(new, entry) or self._must_go(entry)):
             return True  # its successor waits for the opening, and it has no content of its own
         if difference.theirs is not None and entry.version.covers(difference.theirs):
             return True
         return digest_in_pieces(entry) == difference.digest
+
+    def _needs_openers(self, entry: Entry | None) -> bool:
+        return entry is not None and entry.kind is Kind.LINK and bool(self.other_openers)
+
+    def _is_doubtful(self, entry: Entry, difference: _Difference) -> bool:
+        return self._needs_openers(entry) and difference.theirs is None and difference.is_lacked(entry)
+
+    def doubtful_links(self) -> dict[TreePath, set[bytes]]:
+        """The links that the peer lacks and another opener may have removed, each with both nodes' digests."""
+        return {
+            path: {digest_in_pieces(mine), digest_in_pieces(one.last) if one.last else one.digest}
+            for path, one in (self._differences.items() if self.other_openers else ())
+            if (mine := self.shared.tree.get(path)) and self._is_doubtful(mine, one)
+        }
 
     def followers(self, entries: Iterable[Entry], now: int) -> set[TreePath]:
         """The pointers and deletions that must not overtake withheld content. After a deadlock's timeout, they may.
@@ -246,10 +263,15 @@ class OpeningCheck:
         return is_waiting or now - (self.asked_at or now) >= _MAX_DEFERRAL
 
     def give_up_names(self, now: int) -> None:
-        """In a deadlock, stop waiting for the links and directories that the peer never had."""
+        """In a deadlock, stop waiting for the links and directories that the peer never had.
+
+        A link that another opener may have removed needs the replies of all openers.
+        """
         may_give_up = self._is_overdue(now) and (self.withheld or self.shared.stale_rejoin is None)
         for path, one in list(self._differences.items()) if may_give_up else ():
-            if not (one.last or one.digest) and (mine := self.shared.tree.get(path)) and mine.kind not in FILES:
+            if (mine := self.shared.tree.get(path)) is None or mine.kind in FILES:
+                continue
+            if self.link_inquiry.clears(path) if self._is_doubtful(mine, one) else not (one.last or one.digest):
                 del self._differences[path]
 
     def restrictions(self, now: int) -> Iterator[Entry]:

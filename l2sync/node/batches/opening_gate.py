@@ -21,7 +21,7 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import as_directory, is_other_file, possible_openers
+from .closed_ancestors import as_directory, awaited_hosts, is_other_content, possible_openers, sessions_of, wait_reason
 from .entry_filter import without_held_paths
 from .incoming_batch import IncomingBatch
 from .merge_plan import MergePlan, is_news, make_plan
@@ -94,11 +94,11 @@ class OpeningGate(Component):
         sends_only = any(state.state & TreeFlag.SENDS for state in states)
         pairs = [(mine, as_directory(one)) for one in openings.values() if (mine := shared.tree.get(one.path))]
         openers = set[int]().union(*(possible_openers(shared, *pair) for pair in pairs))
-        is_relayed = not sends_only and bool(openers.difference(lineage(state.replica) for state in states))
+        others = set() if sends_only else openers.difference(lineage(state.replica) for state in states)
         lost = {mine.path for mine, one in pairs if shared.withholds(mine.path) or not is_deliberate(mine, one)}
         probe = Probe(batch.key[0], next(self._numbers), [])
         origin = self.ctx.cluster.cluster_state.sessions.get(batch.key[0])
-        return OpeningCheck(shared, probe, openings, now, sends_only, is_relayed, lost, peer=origin)
+        return OpeningCheck(shared, probe, openings, now, sends_only, others, lost, peer=origin)
 
     def admit(self, batch: IncomingBatch, entries: Sequence[Entry], now: int) -> Sequence[Entry]:
         """The entries to commit: without the openings that must wait, and with the deferred ones that need no longer.
@@ -142,7 +142,7 @@ class OpeningGate(Component):
         """A stage of a batch's commit has ended. Its new files may be older than an opening that is being checked."""
         for check in self._checks_of(batch.shared):
             if _is_behind(batch, check):
-                check.note_added(one.entry.path for one in targets if is_other_file(one.expected, one.entry))
+                check.note_added(one.entry.path for one in targets if is_other_content(one.expected, one.entry))
                 self._probe(check, False, now)
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
@@ -160,6 +160,10 @@ class OpeningGate(Component):
                 replies |= taken
                 self._probe(check, False, now)
                 check.due = now if check.is_listed else now + _RETRY
+        for check in self._checks_of(shared):
+            if taken := {at for at, piece in enumerate(message.pieces) if check.link_inquiry.take(session, piece)}:
+                replies |= taken
+                self._probe_openers(check, False, now)
         replies |= self.inquiries.take_replies(session, shared, message, now)
         return Digests(tuple(piece for at, piece in enumerate(message.pieces) if at not in replies))
 
@@ -168,6 +172,12 @@ class OpeningGate(Component):
             if (peer := self._peer(check)) is not None:
                 self.ctx.send_about(check.shared, message, now, peer.id)
             check.due = now + _RETRY
+
+    def _probe_openers(self, check: OpeningCheck, again: bool, now: int) -> None:
+        peers = {peer.session: peer.id for peer in self.ctx.online()}
+        for probe in check.link_inquiry.probes:
+            for message in probe.requests(again) if probe.session in peers else ():
+                self.ctx.send_about(check.shared, message, now, peers[probe.session])
 
     def _peer(self, check: OpeningCheck) -> Peer | None:
         """The peer of a check; None if it is offline, or no longer syncs the tree."""
@@ -198,8 +208,15 @@ class OpeningGate(Component):
         wanted = {*check.withheld, *check.unheard(), *(check.deferred.keys() - blockers.keys())}
         if (peer := self._peer(check)) is not None:
             self.ctx.ask_for(shared, ((path, False) for path in sorted(wanted)), now, peer.id)
+        links, openers = check.doubtful_links(), check.other_openers
+        awaited = awaited_hosts(self.ctx, shared, openers)
+        check.link_inquiry.update(links, sessions_of(self.ctx, shared, openers), awaited, self._numbers)
+        self._probe_openers(check, True, now)
+        waiting = {above: link for link in sorted(links if awaited else ()) for above in ancestors(link)}
+        blockers |= waiting
         for path in sorted(check.deferred.keys() & blockers.keys()) if now - check.began >= _REPORT_AFTER else ():
             reason = f"it is not opened to more users until {display_path(blockers[path])} is in sync"
+            reason += f": {wait_reason(awaited)}" if path in waiting else ""
             shared.path_failures.cannot_apply(path, reason, b"", now)
 
     def next_deadline(self) -> int | None:

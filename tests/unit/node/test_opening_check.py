@@ -33,7 +33,7 @@ def check():
     tree.put(old)
     openings = {b"d": entry(b"d", Kind.DIR, 4, 0o755)}
     shared = SimpleNamespace(tree=tree, joining=False, stale_rejoin=None)
-    check = OpeningCheck(shared, Probe(1, 1, []), openings, 0, False, False, set(), deferred=dict(openings))
+    check = OpeningCheck(shared, Probe(1, 1, []), openings, 0, False, set(), set(), deferred=dict(openings))
     check.withheld[b"d/new"] = entry(b"d/new", Kind.FILE, 3)
     check._add(old, b"another digest")  # noqa: SLF001
     return check
