@@ -32,6 +32,11 @@ def generation(entry: Entry) -> int:
     return entry.version.counter(_GENERATION) if entry.kind is Kind.DIR else 0
 
 
+def was_directory_since(entry: Entry, other: Entry) -> bool:
+    """Whether a version includes a generation that the other lacks, whatever their kinds are now."""
+    return entry.version.counter(_GENERATION) > other.version.counter(_GENERATION)
+
+
 def is_deliberate(closed: Entry, opened: Entry) -> bool:
     """Whether a user has opened a directory after all its closings. Else the closed one has only lost a conflict."""
     if not closed.version.dots or opened.version.counter(_OPENED) <= generation(closed):

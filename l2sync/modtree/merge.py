@@ -98,8 +98,7 @@ def resolve(siblings: Iterable[Entry]) -> Resolution:
     if not versions:
         raise ValueError("nothing to choose from")
     fresh = [one for one in versions if not any(_seen(one, other) for other in versions)]
-    entitled = [one for one in fresh if not any(has_former_owner(one, other) for other in fresh)]
-    winner = entitled[0] if fresh else _of_replaced(versions)
+    winner = _first_entitled(fresh) if fresh else _of_replaced(versions)
     copies: dict[TreePath, Entry] = {}
     vector = winner.version
     for loser in versions:
@@ -113,6 +112,15 @@ def resolve(siblings: Iterable[Entry]) -> Resolution:
         vector = in_next_owner_generation(vector)
     winner = _with_kept_dot(narrowed(winner, versions, vector))
     return Resolution(winner, tuple(copies[path] for path in sorted(copies)))
+
+
+def _first_entitled(versions: list[Entry]) -> Entry:
+    """The first version that belongs to no former owner; if all do, the first."""
+    for one in versions:
+        rivals = (other for other in versions if other.uid != one.uid)
+        if not any(has_former_owner(one, other, _buried_more(one, other)) for other in rivals):
+            return one
+    return versions[0]
 
 
 def _with_kept_dot(winner: Entry) -> Entry:

@@ -12,10 +12,10 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from .acl import ACCESS_ACL, Permissions, intersection
-from .entry import OWNER_NAMES, Entry
-from .opened_directory import is_marked
+from .entry import OWNER_NAMES, Entry, had_other_acl
+from .opened_directory import NOT_OWNER, is_marked
 from .replicas import lineage
-from .rights_version import CAPABILITY, has_unseen_change, is_rival, rights, with_narrowing
+from .rights_version import CAPABILITY, is_rival, rights, unseen_marks, with_narrowing
 from .version import VersionVector
 
 _ALL_READ = 0o444
@@ -27,19 +27,19 @@ def narrowed(winner: Entry, versions: Iterable[Entry], vector: VersionVector) ->
     """The winner with the merged ``vector``, and without the rights that a concurrent change denies."""
     file = winner
     for loser in versions:
-        if rights(loser) == rights(file) or loser is winner or not is_rival(loser, winner):
+        if loser is winner or not is_rival(loser, winner):
             continue
-        is_own_change = file is not winner or has_unseen_change(winner, loser)
-        if has_unseen_change(loser, winner):
-            file = _within(file, loser, is_stale=not is_own_change)
-        elif not is_own_change and _may_be_unmarked_change(loser, winner):
+        theirs, own = unseen_marks(loser, winner), unseen_marks(winner, loser)
+        if any(theirs):
+            file = _within(file, loser, is_stale=file is winner and theirs > own and not own[0])
+        elif not any(own) and _may_be_unmarked_change(loser, winner):
             file = _within(file, loser, is_stale=False)
     return replace(file, version=vector if rights(file) == rights(winner) else with_narrowing(vector, file))
 
 
 def _may_be_unmarked_change(loser: Entry, winner: Entry) -> bool:
     """Whether the loser's other rights may be new, although no mark shows it: agents of 0.2.0 make none."""
-    if is_marked(loser) or winner.version.counter(loser.dot[0]) >= loser.dot[1]:
+    if loser.deleted or is_marked(loser) or winner.version.counter(loser.dot[0]) >= loser.dot[1]:
         return False
     # A repeat yields to a change of the attributes (decision 139).
     return bool(lineage(loser.dot[0])) or loser.mtime_ns != winner.mtime_ns or not loser.same_content(winner)
@@ -47,13 +47,17 @@ def _may_be_unmarked_change(loser: Entry, winner: Entry) -> bool:
 
 def _within(file: Entry, limit: Entry, is_stale: bool) -> Entry:
     """A file that gives nobody but its owner more than ``limit``. ``is_stale``: only that has changed the rights."""
+    if limit.deleted and had_other_acl(limit, file):  # a tombstone doesn't tell whom that denied
+        limit = replace(limit, mode=limit.mode & ~NOT_OWNER)
+    if rights(limit) == rights(file):
+        return file
     xattrs, of_limit, allowed = dict(file.xattrs), dict(limit.xattrs), limit.mode
     if xattrs.get(CAPABILITY) != of_limit.get(CAPABILITY):
         xattrs.pop(CAPABILITY, None)
     if (file.uid, file.gid) != (limit.uid, limit.gid):
         allowed &= ~_SET_ID
     if not (is_stale or file.mode & allowed & _SET_ID or CAPABILITY in xattrs):
-        # Whoever may read a file may execute a copy of it, so a concurrent `chmod +x` stays.
+        # Whoever may read a file may execute a copy of it, so the winner's own `chmod +x` stays.
         allowed |= (allowed & _ALL_READ) >> 2
     if is_stale and _may_take_owners(file, limit):
         xattrs = {key: value for key, value in xattrs.items() if key not in _OF_USERS}
@@ -69,7 +73,7 @@ def _within(file: Entry, limit: Entry, is_stale: bool) -> Entry:
 
 def _may_take_owners(file: Entry, limit: Entry) -> bool:
     """Whether the other's owners and ACL show nobody new content, and make nobody the owner of what a user wrote."""
-    if is_marked(file) or is_marked(limit):
+    if limit.deleted or is_marked(file) or is_marked(limit):
         return False
     is_public = file.mode & _ALL_READ == _ALL_READ and ACCESS_ACL not in dict(file.xattrs)
     is_roots = file.uid == 0 and not file.mode & (stat.S_IWGRP | stat.S_IWOTH)

@@ -6,12 +6,14 @@ has changed the rights from one that only carries old ones along. Agents that kn
 
 from __future__ import annotations
 
+import stat
+
 from blake3 import blake3
 from msgspec.structs import replace
 
 from .acl import ACCESS_ACL
 from .entry import Entry, had_other_acl
-from .generations import FILE_IDS, writes
+from .generations import FILE_IDS, was_directory_since, writes
 from .opened_directory import FILES
 from .replicas import lineage
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
@@ -19,7 +21,9 @@ from .version import MOST_COUNT, MOST_DOTS, VersionVector
 CAPABILITY = b"security.capability"
 _OWNER_GENERATION = FILE_IDS[0]
 """Its counter is a Lamport clock that advances when the file is taken from an owner other than root."""
-_MARKS = FILE_IDS[1:]
+_CHANGES, _NARROWINGS = FILE_IDS[1::2], FILE_IDS[2::2]
+"""The marks of users' writes, and those of merges."""
+_GROUP_EDITS = stat.S_IRGRP | stat.S_IWGRP
 _MAX_DOTS_BY_REPLICA = 16
 """A longer vector gets one mark for each lineage, not for each replica id. Else a busy file would fill it."""
 
@@ -40,7 +44,13 @@ def with_rights_version(new: Entry, old: Entry | None) -> Entry:
     if is_same:
         return new
     version = _with_change(new.version, new.dot)
-    return replace(new, version=version if old.uid in (0, new.uid) else in_next_owner_generation(version))
+    return replace(new, version=in_next_owner_generation(version) if _takes_from_owner(new, old) else version)
+
+
+def _takes_from_owner(new: Entry, old: Entry) -> bool:
+    """Whether a user other than root loses the file, and not just because another saves a shared one by rename."""
+    is_shared = new.mode & stat.S_IROTH or (new.gid == old.gid and new.mode & _GROUP_EDITS == _GROUP_EDITS)
+    return old.uid not in (0, new.uid) and (new.uid == 0 or not is_shared or new.same_content(old))
 
 
 def with_reissued_change(version: VersionVector, replica: int, final: int, dot: tuple[int, int]) -> VersionVector:
@@ -51,27 +61,33 @@ def with_reissued_change(version: VersionVector, replica: int, final: int, dot: 
 
 def with_narrowing(version: VersionVector, file: Entry) -> VersionVector:
     """A vector with the mark of a merge that has given a file its rights. All nodes derive the same."""
-    return _incremented(version, _mark(rights(file)))
+    return _incremented(version, _mark(rights(file), _NARROWINGS))
 
 
 def in_next_owner_generation(version: VersionVector) -> VersionVector:
     return _incremented(version, _OWNER_GENERATION)
 
 
-def has_unseen_change(file: Entry, other: Entry) -> bool:
-    """Whether a version includes a change of the rights that the other doesn't."""
-    return any(replica in _MARKS and count > other.version.counter(replica) for replica, count in file.version.dots)
+def unseen_marks(file: Entry, other: Entry) -> tuple[bool, bool]:
+    """Whether a version includes a user's change of the rights that the other doesn't, and whether a narrowing."""
+    unseen = [replica for replica, count in file.version.dots if count > other.version.counter(replica)]
+    return any(one in _CHANGES for one in unseen), any(one in _NARROWINGS for one in unseen)
 
 
-def has_former_owner(file: Entry, other: Entry) -> bool:
-    """Whether a version belongs to a user from whom the other has taken the file."""
-    is_later = other.version.counter(_OWNER_GENERATION) > file.version.counter(_OWNER_GENERATION)
-    return is_later and file.uid not in (0, other.uid) and is_rival(other, file)
+def has_former_owner(file: Entry, other: Entry, has_beaten_deletion: bool) -> bool:
+    """Whether a version belongs to a user from whom the other has taken the file.
+
+    ``has_beaten_deletion``: it has, and the other hasn't. Its generation may then be that deletion's.
+    """
+    own, others = (one.version.counter(_OWNER_GENERATION) for one in (file, other))
+    is_later = others > own or (has_beaten_deletion and others == own > 0)
+    return is_later and file.uid not in (0, other.uid) and not other.deleted and is_rival(other, file)
 
 
 def is_rival(other: Entry, file: Entry) -> bool:
-    """Whether a member's user has made ``other`` of the same file: they have a replica in common."""
-    if other.kind is not file.kind or file.kind not in FILES or other.found:
+    """Whether ``other`` is a member's version of the same file, or its tombstone: they have a replica in common."""
+    is_same_kind = not was_directory_since(other, file) if other.deleted else other.kind is file.kind
+    if not is_same_kind or file.kind not in FILES or other.found:
         return False
     return any(file.version.counter(replica) for replica, _ in writes(other.version))
 
@@ -83,8 +99,8 @@ def _with_change(version: VersionVector, dot: tuple[int, int]) -> VersionVector:
     return _incremented(version, mark).advance(mark, number)
 
 
-def _mark(name: object) -> int:
-    return _MARKS[int.from_bytes(blake3(b"rights %a" % (name,)).digest(length=8)) % len(_MARKS)]
+def _mark(name: object, ids: range = _CHANGES) -> int:
+    return ids[int.from_bytes(blake3(b"rights %a" % (name,)).digest(length=8)) % len(ids)]
 
 
 def _incremented(version: VersionVector, replica: int) -> VersionVector:

@@ -9,7 +9,7 @@ from itertools import permutations, product
 import pytest
 from msgspec.structs import replace
 
-from l2sync.modtree import Entry, Kind, VersionVector, merge, tree_path
+from l2sync.modtree import Entry, Kind, Observation, VersionVector, merge, to_entry, tree_path
 from l2sync.modtree.acl import ACCESS_ACL, GROUP, GROUP_OBJ, acl_entries
 from l2sync.modtree.acl import USER as NAMED_USER
 from l2sync.modtree.merge import supersedes
@@ -97,6 +97,37 @@ def test_nothing_that_a_former_owner_does_gives_him_the_file_back():
         assert (result.look(), copy.look()) == (taken.look(), his.look())
         assert supersedes(result, earlier_release)
     assert merged(result, written(1, 0o600, USER, over=taken)).uid == USER
+
+
+def deleted(file):
+    return to_entry(Observation(path=file.path, kind=Kind.TOMBSTONE), file, file.dot[0], file.dot[1] + 1, "a")
+
+
+def test_a_file_that_beats_a_deletion_keeps_the_rights_that_it_was_deleted_with():
+    assert merged(deleted(written(1, 0o600)), written(2)).mode == 0o600
+    assert merged(deleted(written(1, xattrs=acl(4, 4))), written(2)).mode == 0o600
+    assert merged(deleted(written(1)), unmarked(2, 0o666)).mode == 0o666
+
+
+def test_a_former_owner_gains_nothing_by_beating_a_deletion():
+    base = written(8, 0o600, USER)
+    gone = deleted(written(1, 0o600, WEB, over=base))
+    again = written(1, 0o600, WEB, over=gone, kind=Kind.FILE, xattrs=(), size=1)
+    for order in permutations((gone, again, written(2, 0o600, USER, over=base))):
+        assert reduce(merged, order).look() == again.look()
+
+
+@pytest.mark.parametrize(("mode", "owner"), [(0o644, WEB), (0o660, WEB), (0o640, USER)])
+def test_saving_a_shared_file_by_rename_does_not_beat_a_later_edit(mode, owner):
+    base = written(8, mode, WEB)
+    assert merged(written(1, mode, USER, over=base, size=1), written(2, mode, WEB, over=base, size=2)).uid == owner
+
+
+def test_two_steps_beside_a_touch_end_as_one_does():
+    first = written(1, 0o640)
+    for order in permutations((first, written(1, 0o640, 0, WEB, over=first), written(2))):
+        result = reduce(merged, order)
+        assert (result.mode, result.gid) == (0o640, WEB)
 
 
 def test_the_later_write_wins_if_the_owner_is_the_same_again():
