@@ -86,6 +86,8 @@ class Batches:
         """Removes the files that commits replace."""
         self.interrupted = InterruptedCommits(index, versions)
         """The commits that ended half-way."""
+        self.former: list[tuple[TreePath, bytes]] = []
+        """The paths and earlier signatures of recent commits. They give a rescued file its name."""
         self.arrivals = OwnArrivals()
         self.threads: IoThreads | None = None
         """If set, staging may go on after `prepare` and `store` have returned: see `pending`."""
@@ -198,6 +200,7 @@ class Batches:
                     self.restrictions,
                 )
                 result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
+            self.former += [(path, row.signature) for path, row in applier.known.items()]
             refreshed = applier.refreshed
             if tick := beneath.long_tick:
                 records = records._replace(signatures=[flag_if_racy(sig, started, tick) for sig in records.signatures])

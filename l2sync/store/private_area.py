@@ -19,12 +19,14 @@ COPIES = b"conflicts"
 COPY_AREA = PRIVATE + b"/" + COPIES
 _RECORDS = b"ancestors"
 RECORD_AREA = PRIVATE + b"/" + _RECORDS
+RETIRED = b"retired"
+RETIRED_AREA = PRIVATE + b"/" + RETIRED
 _OTHERS = 0o077
 """Permission bits of group and others.
 
 The group's bits are also the mask of an access control list: while they are clear, no entry of the list counts.
 """
-AREAS = (b"staging", b"versions", b"aside", COPIES, _RECORDS)
+AREAS = (b"staging", b"versions", b"aside", COPIES, _RECORDS, RETIRED)
 """The directories in a private directory."""
 _FILES = (b"id", b"written")
 _HALF_MARKED = "id.new"

@@ -19,6 +19,7 @@ from .root.mounts import Mounts
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.mapped_writes import comparing_old_files
+from .staging.retired_files import retiring_into
 
 _OUR_FAULT = (sqlite3.ProgrammingError, sqlite3.IntegrityError, sqlite3.NotSupportedError)
 
@@ -96,7 +97,12 @@ class TreeAccess:
             self._ignored.hide(frozenset(TreePath(top + b"/" + PRIVATE) for top in self._mounts.view.crossed))
             if self._mounts.fresh:
                 self._batches.clean(beneath, self._mounts.fresh)
-            with rescuing_into(beneath), self._writers.operation(beneath), comparing_old_files(beneath, self._index):
+            with (
+                rescuing_into(beneath),
+                retiring_into(beneath),
+                self._writers.operation(beneath),
+                comparing_old_files(beneath, self._index),
+            ):
                 yield
         finally:
             self._mounts.leave(beneath)

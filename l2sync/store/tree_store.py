@@ -50,6 +50,7 @@ from .scan.stat_sweep import differing
 from .staging.free_space import margin_of
 from .staging.io_threads import IoThreads, Meanwhile
 from .staging.prepare import StagingResult
+from .staging.retired_files import sweep
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
 from .watch.watcher import OwnArrivals, take_closed_files
@@ -155,6 +156,7 @@ class TreeStore:
 
     def _relieve(self, beneath: Beneath) -> None:
         """The file system is full: free what is kept only for a while."""
+        sweep(beneath)
         self._batches.reservations.free_caches(beneath, self.room[1], BALLAST_SIZE)
         self._batches.spares.clear()
         self.hashing.busy.clear()
@@ -245,10 +247,10 @@ class TreeStore:
                 with self.open_files.writers.operation(beneath):
                     self._databases.check(beneath)
                     if not self._mounts.view.crossed:
-                        self._access.mounted.check(beneath)
+                        self._access.mounted.settle(beneath, self._versions, self._batches.former)
                 if self._mounts.view.crossed:
                     with self._access.trusted() as beneath:  # entering the tree opens its other file systems
-                        self._access.mounted.check(beneath)
+                        self._access.mounted.settle(beneath, self._versions, self._batches.former)
         except Paused as paused:
             self.hashing.clear()  # its descriptors would keep the file system from being unmounted
             self.held = paused.held

@@ -89,7 +89,10 @@ PLANTS = {
     "mounted-file-dropped": Plant(
         "a replaced file is kept or removed although it is mounted, as in 0.2.0",
         ("mounts",),
-        (Edit("l2sync/store/history/mounted_files.py", "if not (files := self._linked | files):", "if True:"),),
+        (
+            Edit("l2sync/store/history/mounted_files.py", "if not (files := self._linked | files):", "if True:"),
+            Edit("l2sync/store/staging/retired_files.py", "child = os.path.basename(place)", "return True"),
+        ),
     ),
     "invited-overwrites": Plant(
         "an invited host that starts alone takes itself for the first, as in 0.2.0",

@@ -15,15 +15,17 @@ from l2sync.modtree import Entry, TreePath
 from l2sync.modtree.packed_entries import PackedEntries, unpack_sound
 from l2sync.modtree.packed_merge import Comparison, Relation
 from l2sync.native.batch_loops import inspect_entries, take_files
-from l2sync.native.take_twin import MOVED, NO_AREAS, TAKEN, UNTOUCHED, OldFile, Result
+from l2sync.native.take_twin import MOVED, TAKEN, UNTOUCHED, OldFile, Result
 from l2sync.store.fs import selinux
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.holdings import holds
+from l2sync.store.fs.stat import signed_inode, signed_mtime, signed_size
 from l2sync.store.fs.write_watch import ONE_SHOTS
 from l2sync.store.fs.writers import current_test
 from l2sync.store.history.versions import Keeping
 from l2sync.store.index.index import Row
 from l2sync.store.staging.checked_directories import Checked
+from l2sync.store.staging.retired_files import retired_name, retiring_areas
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.staging.swap import Exchanged, finish_taking, is_diverting
 
@@ -129,10 +131,13 @@ class OldFiles:
             if keeping is not None and not keeping.has_record(run.record):
                 self._outcomes.attempt(self._job(next(waiting)), step)  # it writes the record, to which the others link
             while part := list(islice(waiting, MAX_RUN)):
-                left += self._take_run(run, part, keeping)
+                with contextlib.ExitStack() as stack:
+                    left += self._take_run(run, part, keeping, stack)
         return list(map(self._job, left))
 
-    def _take_run(self, run: _Run, files: list[_Old], keeping: Keeping | None) -> list[_Old]:
+    def _take_run(
+        self, run: _Run, files: list[_Old], keeping: Keeping | None, stack: contextlib.ExitStack
+    ) -> list[_Old]:
         """Returns the files that are untouched."""
         if keeping is not None and not keeping.has_record(run.record):
             return files
@@ -141,17 +146,17 @@ class OldFiles:
             directory = self._enter(run.directory)
             self._writes.watch_plain(self._batch.fd, [one.staged for one in files if one.staged])
             plan = None if keeping is None else keeping.plan(run.directory, run.record, signed)
+            areas = stack.enter_context(retiring_areas(self._batch.beneath.home)) if plan is None else plan.areas
         except Exception:  # each job meets the same error, and confines it
             return files
         names, start = (
-            [(b"", b"")] * len(files) if plan is None else plan.names,
+            self._retired_names(files) if plan is None else plan.names,
             len(run.directory) + bool(run.directory),
         )
         old: list[OldFile] = [
             (path[start:], row.signature, new.name if new else self._batch.fresh_name(), bool(new), *kept, chunk)
             for (_, path, _, row, new, chunk), kept in zip(files, names, strict=True)
         ]
-        areas = NO_AREAS if plan is None else plan.areas
         results = take_files(directory, self._batch.fd, areas, old, ONE_SHOTS.fileno())
         if (stop := max(states := [state for state, _, _ in results])) >= MOVED:
             at = states.index(stop)  # first: a wrong file may have the path until then
@@ -165,6 +170,14 @@ class OldFiles:
         self.deleted += [one.item for one in taken if one.staged is None]
         self._new_files.note(run.directory, {one.path[start:]: (one.item, one.staged) for one in taken if one.staged})
         return [one for one, state in zip(files, states, strict=True) if state == UNTOUCHED]
+
+    def _retired_names(self, files: list[_Old]) -> list[tuple[bytes, bytes]]:
+        """As `KeepPlan.names`, for files that are not kept."""
+        device = self._batch.beneath.home.device
+        return [
+            (retired_name(device, signed_inode(sig) or 0, (signed_size(sig), signed_mtime(sig) or 0)), b"%d" % number)
+            for number, sig in enumerate(one.row.signature for one in files)
+        ]
 
     def _job(self, old: _Old) -> Job:
         """Make the open job of a file."""

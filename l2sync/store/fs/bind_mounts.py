@@ -1,18 +1,19 @@
 """Finds the bind mounts of all mount namespaces, such as containers' volumes, in /proc/PID/mountinfo (proc(5)).
 
-That takes no capability, and asks no file system. A full scan is rare: in between, only new processes are examined,
-and before a commit one process of each known namespace.
+That takes no capability, and asks no file system. `all_sources` is complete. `BindMounts` is cheap and may miss some:
+between its rare full scans, only new processes are examined.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
 import select
 import threading
 import time
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Iterator, Set
 from itertools import islice
 from typing import NamedTuple
 
@@ -28,8 +29,9 @@ _RECENT = 8
 """After a full scan, so many processes with the highest ids count as new."""
 _MAX_TABLE, _MIN_TABLE, _BUDGET = 1 << 20, 16 << 10, 8 << 20
 """Bytes that are read of a table; fewer once the budget of a full scan is used up, since any user can make more."""
-FREE_BYTES, PAUSE_NS_PER_BYTE = 32 << 10, 200
-"""Tables up to this total size are read before each commit. Each further byte adds to a pause between such reads."""
+_MAX_LISTINGS = 8
+_NO_TABLE = (errno.ENOENT, errno.ESRCH, errno.EINVAL, errno.EACCES, errno.EPERM)
+"""The process has ended, or is hidden from the agent."""
 _MAX_MOUNTS = 1024
 """Of one namespace."""
 _BOUND = re.compile(rb"^(\d+) \d+ (\S+) (/\S+) (\S+) ", re.MULTILINE)
@@ -49,10 +51,9 @@ class BindMount(NamedTuple):
 
 
 class _Table(NamedTuple):
-    """The mounts of one namespace. ``pid``: the process in which they were read. ``size``: the bytes read."""
+    """The mounts of one namespace. ``pid``: the process in which they were read."""
 
     pid: int
-    size: int
     mounts: tuple[BindMount, ...]
 
 
@@ -73,7 +74,6 @@ class BindMounts:
         self._new_namespaces: dict[bytes, int] = {}
         """Both with the time (ns) at which they were first seen."""
         self._last_pid = self._bytes_read = 0
-        self._pause = range(0)
         self._scanned_at: int | None = None
         self._own_table: tuple[int, select.poll] | None = None
 
@@ -96,16 +96,6 @@ class BindMounts:
             if self._tables != before:
                 self._all = tuple(mount for table in self._tables.values() for mount in table.mounts)
             return self._all
-
-    def due_processes(self) -> set[int]:
-        """A process of each other namespace, for the `read` before a commit; none during the pause after the last."""
-        with self._lock:
-            if (now := time.monotonic_ns()) in self._pause:
-                return set()
-            own = _namespace(os.getpid())
-            others = [table for key, table in self._tables.items() if key != own]
-            self._pause = range(now, now + (sum(table.size for table in others) - FREE_BYTES) * PAUSE_NS_PER_BYTE)
-            return {table.pid for table in others}
 
     def _own_table_changed(self) -> bool:
         """Only this namespace is polled: a descriptor would keep any other one, and its file systems, alive."""
@@ -161,8 +151,29 @@ class BindMounts:
         self._bytes_read += len(text) * (key not in self._tables)
         found = (match.groups() for match in _BOUND.finditer(text) if match[2] in self._devices)
         mounts = tuple(_mount(pid, *fields) for fields in islice(found, _MAX_MOUNTS))
-        self._tables[key] = _Table(pid, len(text), mounts)
+        self._tables[key] = _Table(pid, mounts)
         return True
+
+
+def all_sources() -> Iterator[bytes]:
+    """The source of each bind mount that any process has, read anew and without a limit. Raises OSError."""
+    listed, namespaces = set[int](), set[bytes]()
+    for _ in range(_MAX_LISTINGS):  # a process may end before it is read, and leave its namespace to a new child
+        if not (new := _processes() - listed):
+            return
+        listed |= new
+        for pid in sorted(new):
+            try:
+                if (key := _read(path := f"/proc/{pid}/mountinfo", 32)) in namespaces:
+                    continue
+                with open(path, "rb") as table:
+                    key = table.peek()[: len(key)]  # the process may have changed its namespace
+                    for match in filter(None, map(_BOUND.match, table)):
+                        yield unescaped(match[3].removesuffix(_DELETED))
+                namespaces.add(key)
+            except OSError as error:
+                if error.errno not in _NO_TABLE:
+                    raise
 
 
 def _namespace(pid: int) -> bytes:

@@ -13,7 +13,7 @@ import re
 import secrets
 import shutil
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
@@ -27,17 +27,17 @@ from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.mount_table import source_of
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, stat_beneath
-from l2sync.store.fs.stat import signature
+from l2sync.store.fs.stat import signature, signed_inode
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
+from l2sync.store.staging.retired_files import HOLDER, MountSnapshot, Stamp, stamp_of, sweep
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
 
 from .kept import AREA as VERSIONS
+from .versions import Versions
 
-_HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)")
-"""The name of a replaced file's directory in the quarantine, with its size and its modification time (ns)."""
 _MAX_MOUNTS = 1024
 
 
@@ -88,7 +88,7 @@ class MountedFiles:
 
         That goes for each of its names, since a mount follows the one that it was made from.
         """
-        self._refresh(beneath, pids=bind_mounts.due_processes())
+        self._refresh(beneath)
         files = {one.inode: one.path for one in self._mounted.values() if one.inode and not one.is_directory}
         if not (files := self._linked | files):
             yield
@@ -101,6 +101,29 @@ class MountedFiles:
 
         with diverting(divert, frozenset(files)):
             yield
+        self.check(beneath)
+
+    def settle(self, beneath: Beneath, versions: Versions, former: list[tuple[TreePath, bytes]]) -> None:
+        """Remove the retired files, or move them to the quarantine, and then `check`. Never raises OSError.
+
+        ``former``: the paths and signatures that they may have had. The list is emptied.
+        """
+        paths = versions.settle(beneath, mounts := MountSnapshot())
+        rescued = list[bytes]()
+
+        def rescue(system: System, child: bytes, directory: int, stamp: Stamp) -> None:
+            inode = stat_beneath(directory, child).st_ino
+            found = (path for path, sig in reversed(former) if signed_inode(sig) == inode)
+            path = paths.get(inode) or next(found, b"inode-%d" % inode)
+            rest = TreePath(path.removeprefix(system.top + b"/"))
+            with self._new_holder(system, rest, stamp) as fd:
+                rename_beneath(child, directory, name(rest), fd, RENAME_NOREPLACE)
+            rescued.append(child)
+
+        sweep(beneath, mounts, rescue)
+        former.clear()
+        if rescued:
+            self._refresh(beneath, fully=True)
         self.check(beneath)
 
     def check(self, beneath: Beneath) -> None:
@@ -124,15 +147,10 @@ class MountedFiles:
             found = ((path, row, directories.seen(path)) for path, row in self._index.sharing(inode[1]).items())
             return {path: signature(now) != row.signature for path, row, now in found if now and _inode(now) == inode}
 
-    def _refresh(
-        self, beneath: Beneath, directories_too: bool = False, fully: bool = False, pids: Iterable[int] = ()
-    ) -> None:
-        """No table tells when a mount's source is renamed, so those are read again in which that may matter.
-
-        ``pids``: further processes whose tables are read again.
-        """
+    def _refresh(self, beneath: Beneath, directories_too: bool = False, fully: bool = False) -> None:
+        """No table tells when a mount's source is renamed, so those are read again in which that may matter."""
         with contextlib.suppress(OSError), Directories(beneath) as directories:
-            again = set(pids) | {
+            again = {
                 one.mount.pid
                 for one in self._mounted.values()
                 if not one.is_directory or (directories_too and _inode(directories.seen(one.path)) != one.inode)
@@ -162,7 +180,7 @@ class MountedFiles:
         known = self._mounted.get(mount.id)
         with contextlib.suppress(InvalidPath):
             holder, _, below = rest.removeprefix(ASIDE + b"/").partition(b"/")
-            if rest.startswith(ASIDE + b"/") and _HOLDER.fullmatch(holder):
+            if rest.startswith(ASIDE + b"/") and HOLDER.fullmatch(holder):
                 return _Mounted(mount, tree_path(top + below), None, is_replaced=True, holder=holder)
             is_private = rest.startswith(PRIVATE + b"/")
             if (is_private or mount.deleted) and known is not None and known.mount.point == mount.point:
@@ -181,32 +199,41 @@ class MountedFiles:
     def _hold(self, beneath: Beneath, path: TreePath, child: bytes, directory: int, keep: Keep | None) -> bool:
         """Move a replaced file to the quarantine, and keep a copy as its version if that fits. Raises OSError."""
         (system, rest), status = beneath.place(path), stat_beneath(directory, child)
-        holder = b"mounted-%b-%d-%d" % (secrets.token_hex(4).encode(), status.st_size, status.st_mtime_ns)
-        place = b"/".join(filter(None, (ASIDE, holder, parent(TreePath(rest)))))
-        self._has_holders[system] = True
-        make_directories(system, place)
-        with opened(system.open(place, DIRECTORY)) as fd:
-            if keep is not None and fits(fd, status.st_blocks * 512):
-                (copy := Copy(PARTIAL, fd)).make(child, directory)
-                try:
-                    keep(PARTIAL, fd)
-                finally:
-                    copy.discard()
+        with self._new_holder(system, TreePath(rest), stamp_of(status)) as fd:
             try:
                 rename_beneath(child, directory, name(path), fd, RENAME_NOREPLACE)
             except CrossDevice:
-                return False
+                return False  # neither `keep` nor `retire` removes it while it is mounted
+            try:
+                if keep is not None and fits(fd, status.st_blocks * 512):
+                    (copy := Copy(PARTIAL, fd)).make(name(path), fd)
+                    try:
+                        keep(PARTIAL, fd)
+                    finally:
+                        copy.discard()
+            except OSError:
+                rename_beneath(name(path), fd, child, directory, RENAME_NOREPLACE)
+                raise
         return True
+
+    def _new_holder(self, system: System, path: TreePath, stamp: Stamp) -> contextlib.AbstractContextManager[int]:
+        """Make and open the directory for a file in the quarantine. Raises OSError."""
+        holder = b"mounted-%b-%d-%d" % (secrets.token_hex(4).encode(), *stamp)
+        place = b"/".join(filter(None, (ASIDE, holder, parent(path))))
+        self._has_holders[system] = True
+        make_directories(system, place)
+        return opened(system.open(place, DIRECTORY))
 
     def _check_holders(self, beneath: Beneath, system: System) -> Iterator[Notice]:
         """Name the replaced files that were written to, and remove those that can't be any more. Raises OSError."""
-        self._has_holders[system] = False
+        self._has_holders[system], mounts = False, MountSnapshot()
         with opened(system.open(ASIDE, DIRECTORY)) as aside:
-            for match in filter(None, map(_HOLDER.fullmatch, map(os.fsencode, os.listdir(aside)))):
+            for match in filter(None, map(HOLDER.fullmatch, map(os.fsencode, os.listdir(aside)))):
                 self._has_holders[system], holder = True, match[0]
-                if not self._is_mounted(holder):
-                    self._refresh(beneath, fully=not _is_written(_held(system, holder), match))
-                held = _held(system, holder)
+                held, is_mounted = _held(system, holder), self._is_mounted(holder)
+                if held is not None and not is_mounted and (held.status.st_nlink > 1 or not _is_written(held, match)):
+                    is_mounted = mounts.has(holder, held.status)
+                    held = _held(system, holder)  # a mount may have written to it, and ended
                 top, inode, is_synced = system.top + b"/" if system.nested else b"", None, False
                 if held is not None:
                     inode = held.status.st_dev, held.status.st_ino
@@ -217,7 +244,7 @@ class MountedFiles:
                     place = display_path(top + b"/".join((ASIDE, holder, held.path)))
                     text = f"replaced here, but the old file was written to through a mount; merge and remove {place}"
                     yield Notice(TreePath(top + held.path), text, True)
-                elif not self._is_mounted(holder, inode) and not (held is not None and held.in_use):
+                elif not (is_mounted or self._is_mounted(holder, inode) or (held is not None and held.in_use)):
                     shutil.rmtree(os.fsdecode(holder), dir_fd=aside)
 
     def _is_mounted(self, holder: bytes, inode: tuple[int, int] | None = None) -> bool:

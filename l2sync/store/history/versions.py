@@ -51,6 +51,16 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
+from l2sync.store.staging.retired_files import (
+    Mounted,
+    MountSnapshot,
+    Stamp,
+    is_mounted,
+    retire,
+    retiring_into,
+    stamp_of,
+    sweep,
+)
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions
@@ -90,6 +100,9 @@ class Versions:
         """Whether a mass deletion is held somewhere. Then deleted files are kept until that ends."""
         self.evictions = Evictions(index)
         self._known: Retention | None = None
+        self._is_counted = False
+        self._unsettled: dict[TreePath, Stamp] = {}
+        """The kept files that a bind mount may still write to, by place."""
 
     @property
     def brief(self) -> bool:
@@ -117,6 +130,8 @@ class Versions:
 
     def note(self, kept: Kept) -> None:
         """Add a version that was kept."""
+        if kept.kind is Kind.FILE:
+            self._unsettled[kept.place] = kept.size, kept.mtime_ns
         if self._known is not None:
             self._known.add(kept)
 
@@ -127,7 +142,40 @@ class Versions:
     def _retention(self, beneath: Beneath) -> Retention:
         if self._known is None:
             self._known = Retention(_count(beneath))
+            if not self._is_counted:
+                found = {one.place: _former_stamp(beneath, one) for one in self._known if one.kind is Kind.FILE}
+                self._unsettled, self._is_counted = found | self._unsettled, True
         return self._known
+
+    def settle(self, beneath: Beneath, mounts: MountSnapshot) -> dict[int, TreePath]:
+        """Retire the kept files that were written to. Returns their paths, by inode. Never raises OSError."""
+        if not self._is_counted:
+            self._retention(beneath)
+        written = dict[int, TreePath]()
+        for place, stamp in list(self._unsettled.items()):
+            with contextlib.suppress(OSError):
+                with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
+                    if not mounts.is_final(place, fd, stamp):
+                        if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp:
+                            continue
+                        written[status.st_ino] = TreePath(parent(place)[len(AREA) + 1 :])
+                        self._remove(beneath, place, Kind.FILE)
+                        self.recount()
+                        continue
+                del self._unsettled[place]
+        return written
+
+    def _remove(self, beneath: Beneath, place: TreePath, kind: Kind) -> None:
+        with contextlib.suppress(OSError), Directories(beneath) as directories:
+            directory = directories.get(parent(place))
+            if place in self._unsettled:
+                with retiring_into(beneath):
+                    retire(name(place), directory, self._unsettled[place])
+                del self._unsettled[place]
+            else:
+                (os.rmdir if kind is Kind.DIR else os.unlink)(name(place), dir_fd=directory)
+            remove_records(beneath, [record_name(place)])
+            _prune(parent(place), directories)
 
     def content(self, beneath: Beneath) -> KeptContent:
         """What reads the content of the versions."""
@@ -140,7 +188,7 @@ class Versions:
         known = self._retention(beneath)
         while self.expired(now_ns) and (oldest := known.oldest) is not None:
             known.remove(oldest)
-            _remove(beneath, oldest)
+            self._remove(beneath, oldest.place, oldest.kind)
         self._evict(beneath, self.most, now_ns)
 
     def expired(self, now_ns: int) -> bool:
@@ -161,6 +209,7 @@ class Versions:
         """Free so many bytes of the `surplus`. Never raises OSError."""
         if (freed := min(wanted, self.surplus(beneath, disk_size))) > 0:
             self._evict(beneath, self._retention(beneath).cost - freed, time.time_ns())
+            sweep(beneath)
 
     def _evict(self, beneath: Beneath, limit: int, now_ns: int) -> None:
         known = self._retention(beneath)
@@ -168,7 +217,7 @@ class Versions:
             earlier = known.expendable(now_ns)
             for kept in earlier or [oldest]:
                 known.remove(kept)
-                _remove(beneath, kept)
+                self._remove(beneath, kept.place, kept.kind)
                 if not self.brief:
                     self.evictions.note(kept, is_last=not earlier)
 
@@ -295,6 +344,8 @@ class Keeping:
         except CrossDevice:
             if brief and self._beneath.system(kept.path).nested:
                 raise  # a copy from another file system shares no blocks, and would delay the deletion
+        if is_mounted(child, directory) or stamp_of(os.lstat(child, dir_fd=directory)) != (kept.size, kept.mtime_ns):
+            raise Mounted
         with opened(self._beneath.home.open(STAGING, DIRECTORY)) as area:
             status = (copy := Copy(_COPY, area, durable=not brief, lossy=True)).make(child, directory)
             rename_beneath(_COPY, area, kept.id, place, RENAME_NOREPLACE)
@@ -501,13 +552,13 @@ def _cost(status: os.stat_result) -> int:
     return status.st_blocks * 512 + _EACH
 
 
-def _remove(beneath: Beneath, kept: Kept) -> None:
-    with contextlib.suppress(OSError), Directories(beneath) as directories:
-        above = parent(kept.place)
-        remove = os.rmdir if kept.kind is Kind.DIR else os.unlink
-        remove(kept.id, dir_fd=directories.get(above))
-        remove_records(beneath, [record_name(kept.place)])
-        _prune(above, directories)
+def _former_stamp(beneath: Beneath, kept: Kept) -> Stamp:
+    """The stamp of a file that was kept before the agent started; one that it lacks if it was written to since."""
+    if kept.mtime_ns > kept.kept_ns:
+        with contextlib.suppress(OSError), opened(beneath.open(kept.place, os.O_PATH)) as fd:
+            if kept.mtime_ns <= os.fstat(fd).st_ctime_ns:  # else it came with a time in the future
+                return kept.size, kept.kept_ns
+    return kept.size, kept.mtime_ns
 
 
 def _prune(place: TreePath, directories: Directories) -> None:

@@ -26,6 +26,7 @@ from l2sync.store.history.versions import lying_aside
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.aside import bring_aside
+from l2sync.store.staging.retired_files import retire, stamp_of
 from l2sync.store.staging.staging import staged_name
 from l2sync.store.staging.swap import STRAY, name_stray
 
@@ -87,8 +88,11 @@ def rescue(index: Index, beneath: Beneath, replaced: Collection[bytes], busy: Co
         try:
             with opened(system.open(STAGING_AREA + b"/" + label.encode(), DIRECTORY)) as area:
                 for child in map(os.fsencode, os.listdir(area)):
+                    status = os.lstat(child, dir_fd=area)
                     if not _is_ours(child, area, times, replaced, system):
                         bring_aside(system, area, child, name(names[child]) if child in names else child)
+                    elif without_ctime(signature(status)) in replaced:
+                        retire(child, area, stamp_of(status))
         except OSError:
             left.add(label)
     return left

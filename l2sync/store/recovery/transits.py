@@ -19,6 +19,7 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.history.quarantine import clear_transit
 from l2sync.store.history.versions import Keeping, Versions
 from l2sync.store.index.index import Index
+from l2sync.store.staging.retired_files import retire, stamp_of
 
 
 def clear_transits(index: Index, beneath: Beneath, versions: Versions) -> set[TreePath]:
@@ -48,12 +49,12 @@ def _dispose(
 ) -> bool:
     """Keep or remove a file that the commit was meant to replace. Returns False for any other. Raises OSError."""
     check_all_unused(child, transit)  # first: its writer may yet change it
-    entry = replaced.get(without_ctime(signature(stat_beneath(transit, child))))
+    entry = replaced.get(without_ctime(signature(status := stat_beneath(transit, child))))
     if entry is None or holds_stray(transit):
         return False
     old = index.entry(entry.path)
     if old is None or (old.kind is Kind.FILE and not holds(child, transit, old, system.xattrs)):
         return False
     if keeping is None or not keeping.move(child, transit, entry.path, entry.host):
-        os.unlink(child, dir_fd=transit)
+        retire(child, transit, stamp_of(status))
     return True

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import contextlib
 import os
-import stat
 from collections.abc import Callable
 
 from l2sync.store.fs.descriptor import close_in_background
+
+from .retired_files import is_final, retire, stamp_of
 
 LARGE = 16 << 20
 """From this size on (bytes), freeing a file takes longer than putting one in its place."""
@@ -37,9 +38,13 @@ class DeferredFree:
 
     def remove(self, child: bytes, directory: int, status: os.stat_result) -> None:
         """Remove a file or link from an open directory. ``status``: what stat shows of it. Raises OSError."""
-        if status.st_size >= LARGE and self._recycle(child, directory, status):
+        # Only a large file's space is worth a reading of the mount tables of its own.
+        if status.st_size < LARGE or status.st_nlink > 1 or not is_final(child, directory, stamp_of(status)):
+            retire(child, directory, stamp_of(status))
             return
-        if stat.S_ISREG(status.st_mode) and status.st_size >= LARGE and len(self._held) < MOST:
+        if self._recycle(child, directory, status):
+            return
+        if len(self._held) < MOST:
             with contextlib.suppress(OSError):
                 self._held.append(os.open(child, _HOLD, dir_fd=directory))
         os.unlink(child, dir_fd=directory)

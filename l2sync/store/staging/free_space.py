@@ -20,6 +20,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.usable_space import usable_space
 from l2sync.store.index.index import Index
 
+from .retired_files import sweep
 from .staging import FILE_OVERHEAD, StagedBatch
 
 SMALL = 1 << 20
@@ -104,6 +105,7 @@ class Reservations:
             if total <= room.available - room.margin and len(entries) <= room.inodes - room.inode_margin:
                 batch.reserve(room.device, total, len(entries))
                 return {}
+        sweep(batch.beneath)
         needs = self._needs(entries)
         if area == batch.fd:
             self._make_room(batch.beneath, area, needs)

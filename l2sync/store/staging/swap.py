@@ -45,6 +45,7 @@ from l2sync.store.fs.transit import HIDDEN, OtherProject, Transit, join_project
 
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
+from .retired_files import is_mounted, retire, stamp_of
 
 PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""
@@ -484,9 +485,11 @@ def _hold(child: bytes, area: int, held: contextlib.ExitStack) -> os.stat_result
 
 
 def _was_used(staged: bytes, area: int, ours: Exchanged) -> bool:
-    """Whether our file, back in the staging area, has a writer or was changed. True also if that can't be tested."""
+    """Whether our file, back in the staging area, is in use or was changed. True also if that can't be tested."""
     try:
-        if has_writer(staged, area) or without_ctime(signature(os.fstat(ours.fd))) != without_ctime(ours.signature):
+        if is_mounted(staged, area) or has_writer(staged, area):
+            return True
+        if without_ctime(signature(os.fstat(ours.fd))) != without_ctime(ours.signature):
             return True
         return not ours.is_intact(staged, area)
     except OSError:
@@ -620,4 +623,4 @@ def dispose(
         if freeing is not None:
             freeing.remove(child, directory, status)
         else:
-            os.unlink(child, dir_fd=directory)
+            retire(child, directory, stamp_of(status))

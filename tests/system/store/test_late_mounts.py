@@ -1,40 +1,127 @@
-"""Files that are bind-mounted in a mount namespace that the agent already knows."""
+"""Bind mounts of which a commit knows nothing when it begins."""
 
 from __future__ import annotations
 
+import contextlib
+import os
 import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
-from l2sync.store.fs import bind_mounts
-from l2sync.store.history import mounted_files
+from l2sync.base.time_units import DAY
+from l2sync.store.commit.applier import Applier
+from l2sync.store.staging.deferred_free import LARGE
 from tests.system.store.test_mounted_files import container, notices
+from tests.system.store.test_rename_domains import disks, site  # noqa: F401
 
 pytestmark = pytest.mark.root
+NAMES = ("a", "file", "z")
+MANY_MOUNTS = """
+import ctypes, os, sys
+other, source, point = map(os.fsencode, sys.argv[1:])
+for one in [other] * 1100 + [source]:
+    assert ctypes.CDLL(None).mount(one, point, None, 4096, None) == 0
+print(flush=True)
+sys.stdin.read()
+"""
 
 
-def test_a_write_through_a_new_mount_in_an_old_namespace_is_kept(replica, tmp_path, monkeypatch):
-    monkeypatch.setattr(bind_mounts, "SETUP_NS", 0)
-    monkeypatch.setattr(bind_mounts, "PAUSE_NS_PER_BYTE", 0)
-    monkeypatch.setattr(mounted_files, "bind_mounts", bind_mounts.BindMounts())
-    a, b = replica("a"), replica("b")
-    for path in (a.root / "file", tmp_path / "other", tmp_path / "late"):
-        path.write_text("first")
+@pytest.fixture(params=[0, DAY], ids=["no versions", "versions"])
+def pair(replica, request):
+    a, b = replica("a"), replica("b", keep_versions_ns=request.param)
+    for name in NAMES:
+        (a.root / name).write_text(f"first {name}")
     b.mirror(a)
-    with container(tmp_path / "other", tmp_path / "point") as inside:
-        assert notices(b) == notices(b) == []
-        enter = ["nsenter", "--mount", "--target", inside.parts[2]]
-        subprocess.run([*enter, "mount", "--bind", b.root / "file", tmp_path / "late"], check=True)
+    return a, b
+
+
+@contextlib.contextmanager
+def mounted_during_commit(a, b, point):
+    real, inside = Applier.run, []
+    with contextlib.ExitStack() as stack:
+
+        def run(*arguments):
+            inside.append(stack.enter_context(container(b.root / "file", point)))
+            return real(*arguments)
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Applier, "run", run)
+            assert not b.mirror(a).failed
+        yield inside[0]
+
+
+def assert_rescued(b):
+    ((fault, _),) = notices(b)
+    assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "of the container"
+    assert "of the container" not in [(b.root / one.place.decode()).read_text() for one in b.store.history.versions()]
+
+
+@pytest.mark.parametrize("then", ["ends at once", "is checked", "restart"])
+@pytest.mark.parametrize("change", ["echo 2 >file", "rm file", "for f in *; do echo $f >$f; done", "rm *"])
+def test_a_write_through_a_mount_made_during_the_commit_is_kept(pair, tmp_path, change, then):
+    a, b = pair
+    subprocess.run(["sh", "-c", change], cwd=a.root, check=True)
+    with mounted_during_commit(a, b, tmp_path / "point") as inside:
+        if then == "is checked":
+            assert notices(b)[0][0].startswith("file is replaced here")
+        elif then == "restart":
+            b.reopen()
+        inside.write_text("of the container")
+    assert_rescued(b)
+
+
+@pytest.mark.parametrize("kind", ["large", "linked", "renamed"])
+def test_other_kinds_of_files(pair, tmp_path, kind):
+    a, b = pair
+    if kind == "large":
+        os.truncate(a.root / "file", LARGE)
+    elif kind == "linked":
+        (a.root / "link").hardlink_to(a.root / "file")
+    b.mirror(a)
+    (a.root / "file").rename(a.root / "link") if kind == "renamed" else (a.root / "file").unlink()
+    with mounted_during_commit(a, b, tmp_path / "point") as inside:
+        (a.root / "link").unlink(missing_ok=True)
+        assert not b.mirror(a).failed
+        notices(b)
+        inside.write_text("of the container")
+    assert_rescued(b)
+
+
+def test_a_mount_after_very_many_others(pair, tmp_path):
+    a, b = pair
+    for name in ("other", "point"):
+        (tmp_path / name).touch()
+    paths = tmp_path / "other", b.root / "file", tmp_path / "point"
+    command = ["unshare", "--mount", sys.executable, "-c", MANY_MOUNTS, *paths]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout.readline() == b"\n"
         (a.root / "file").write_text("second")
         assert not b.mirror(a).failed
-        inside.with_name("late").write_text("of the container")
-    assert [file.read_text() for file in b.root.glob(".l2sync/aside/*/file")] == ["of the container"]
+        assert notices(b) == notices(b)
+        Path(f"/proc/{process.pid}/root{tmp_path}/point").write_text("of the container")
+    assert_rescued(b)
 
 
-def test_large_tables_are_not_read_for_each_commit(tmp_path, monkeypatch):
-    monkeypatch.setattr(bind_mounts, "FREE_BYTES", 0)
-    monkeypatch.setattr(bind_mounts, "PAUSE_NS_PER_BYTE", 10**9)
-    (tmp_path / "other").touch()
-    with container(tmp_path / "other", tmp_path / "point"):
-        (mounts := bind_mounts.BindMounts()).read(set())
-        assert mounts.due_processes() and not mounts.due_processes()
+def test_files_without_a_mount_go_at_the_next_check(pair):
+    a, b = pair
+    for name in NAMES:
+        (a.root / name).write_text(name)
+    b.mirror(a)
+    assert notices(b) == [] and not [*b.root.glob(".l2sync/retired/*"), *b.root.glob(".l2sync/aside/*")]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("change", ["echo second >file", "rm file"])
+@pytest.mark.parametrize("keep_ns", [0, DAY])
+def test_a_mounted_file_of_another_subvolume_stays(site, tmp_path, keep_ns, change):  # noqa: F811
+    s = site("btrfs", keep_versions_ns=keep_ns)
+    (s.here / "file").write_text("first")
+    s.sync()
+    with container(s.there / "file", tmp_path / "point") as inside:
+        subprocess.run(["sh", "-c", change], cwd=s.here, check=True)
+        assert "mount its directory" in s.b.mirror(s.a).failed[b"d/file"]
+        inside.write_text("of the container")
+    assert [file.read_text() for file in s.there.iterdir()] == ["of the container"]
+    assert not s.b.store.history.versions()

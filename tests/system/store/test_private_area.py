@@ -203,8 +203,8 @@ def test_what_a_user_had_open_in_it_shows_him_nothing_later(make: Make, command:
     assert as_user(pry)
     for fd, _ in held:
         os.close(fd)
-    assert b.store.health() is None
     assert [one.read_bytes()[:1] for one in b.root.glob(".l2sync/ancestors/*")].count(b"f") == 1
+    assert b.store.health() is None
 
 
 @pytest.mark.parametrize("what", ["file", "link", "full"])

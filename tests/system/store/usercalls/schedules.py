@@ -159,7 +159,11 @@ class Schedules:
         os.chdir(base)
         try:
             # The search for mounts reads /proc, so its calls would depend on what else runs on the machine.
-            with _in_bulk() if seed % 2 else contextlib.nullcontext(), patch.object(bind_mounts, "read", lambda *_: ()):
+            with (
+                _in_bulk() if seed % 2 else contextlib.nullcontext(),
+                patch.object(bind_mounts, "read", lambda *_: ()),
+                patch("l2sync.store.staging.retired_files.all_sources", tuple),
+            ):
                 return _Schedule(self.place, base, seed, draw, change).run()
         finally:
             os.chdir(self.place)

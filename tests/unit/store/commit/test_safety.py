@@ -354,7 +354,7 @@ def test_a_commit_that_met_a_full_disk_can_be_made_again(synced: Pair, monkeypat
     assert differences(a, b) == []
 
 
-@pytest.mark.parametrize("call", ["stat", "unlink"])
+@pytest.mark.parametrize("call", ["stat", "lstat"])
 def test_a_removal_that_fails_leaves_the_file(synced: Pair, monkeypatch: pytest.MonkeyPatch, call: str) -> None:
     a, b = synced
     os.unlink(a.root / "g")

@@ -70,6 +70,7 @@ def test_what_is_changed_or_removed_is_that_of_its_own_directory(pair: Pair) -> 
     result = b.mirror(a)
 
     assert (result.failed, result.changed) == ({}, [])
+    assert b.store.health() is None  # it removes the retired files
     assert [str(path.parent) for path in b.root.rglob("changed") if path.read_text() == "new"] == [str(b.root / DEEP)]
     assert len(where(b.root, "gone")) == 19
 

@@ -1,0 +1,182 @@
+"""Delays the removal of files that have left the tree until no bind mount can write to them (decision 142).
+
+Nobody can mount such a file any more, and a mount's source follows renames. So one later reading of the mount tables
+settles all of them. They wait in `.l2sync/retired`, named after inode, size and time, so a restart forgets nothing.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import re
+import secrets
+import stat
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from functools import cached_property
+from typing import TypeAlias
+
+from l2sync.native.take_twin import NO_AREAS, Areas
+from l2sync.store.fs.bind_mounts import all_sources
+from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.in_use import InUse, check_moved_unused
+from l2sync.store.fs.openat import DIRECTORY
+from l2sync.store.fs.statx import refresh_status
+from l2sync.store.fs.tree_root import Beneath, System
+from l2sync.store.fs.writers import current_test
+from l2sync.store.private_area import RETIRED, RETIRED_AREA
+
+Stamp: TypeAlias = tuple[int, int]
+"""The size and the modification time (ns) with which a file has left the tree."""
+Rescue: TypeAlias = Callable[[System, bytes, int, Stamp], None]
+"""Moves a child of an open directory to a safe place. Raises OSError."""
+
+HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)")
+"""The name of a rescued file's directory in the quarantine, with its stamp."""
+_NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
+_RECORD = b"record"
+_current = ContextVar[Beneath | None]("retiring", default=None)
+
+
+class Mounted(OSError):
+    """A file must keep its name: it is bind-mounted, and no rename takes it to the private directory."""
+
+    def __init__(self) -> None:
+        remedy = "stop its container, and mount its directory instead"
+        super().__init__(errno.EBUSY, f"it is mounted as a single file, and can't be moved to .l2sync; {remedy}")
+
+
+class MountSnapshot:
+    """All mounts, read at the first question. It holds for files that had left the tree by then."""
+
+    @cached_property
+    def _keys(self) -> set[bytes | tuple[int, int]]:
+        keys = set[bytes | tuple[int, int]]()
+        for source in all_sources():
+            keys.add(_tail(source))
+            if holder := HOLDER.search(source):
+                keys.add(holder[0])
+            if retired := _NAME.search(source):
+                keys.add((int(retired[1]), int(retired[2])))
+        current_test().drop_snapshot()  # a file may have been opened through a mount that has just ended
+        return keys
+
+    def has(self, place: bytes, status: os.stat_result) -> bool:
+        """Whether a file is mounted. ``place``: its path, or its holder's name. Raises OSError."""
+        return _tail(place) in self._keys or (status.st_dev, status.st_ino) in self._keys
+
+    def is_final(self, place: bytes, directory: int, stamp: Stamp) -> bool:
+        """Whether a file in an open private directory is unchanged, and nobody can change it. Raises OSError."""
+        child = os.path.basename(place)
+        if self.has(place, status := os.lstat(child, dir_fd=directory)):
+            return False
+        try:
+            check_moved_unused(child, directory, status)
+        except InUse:
+            return False
+        return stamp_of(os.lstat(child, dir_fd=directory)) == stamp  # last: a writer may have come and gone
+
+
+def _tail(path: bytes) -> bytes:
+    """The last two names, one of which is unique. Users can rename the directories above them."""
+    return b"/".join(path.rsplit(b"/", 2)[-2:])
+
+
+def stamp_of(status: os.stat_result) -> Stamp:
+    return status.st_size, status.st_mtime_ns
+
+
+def retired_name(device: int, inode: int, stamp: Stamp, unique: bytes = b"0") -> bytes:
+    return b"retired-%d-%d-%d-%d-%b" % (device, inode, *stamp, unique)
+
+
+def is_mounted(child: bytes, directory: int) -> bool:
+    """Whether an open directory's child is a mounted regular file. Slow: it reads all tables. Raises OSError."""
+    status = os.lstat(child, dir_fd=directory)
+    return stat.S_ISREG(status.st_mode) and MountSnapshot().has(_place(child, directory), status)
+
+
+def is_final(child: bytes, directory: int, stamp: Stamp) -> bool:
+    """`MountSnapshot.is_final` for a single file. Slow: it reads all tables. Raises OSError."""
+    return MountSnapshot().is_final(_place(child, directory), directory, stamp)
+
+
+def _place(child: bytes, directory: int) -> bytes:
+    return os.readlink(b"/proc/self/fd/%d" % directory) + b"/" + child
+
+
+@contextlib.contextmanager
+def retiring_into(beneath: Beneath) -> Iterator[None]:
+    """Within the block, `retire` uses this tree's private directories."""
+    token = _current.set(beneath)
+    try:
+        yield
+    finally:
+        _current.reset(token)
+
+
+def retire(child: bytes, directory: int, stamp: Stamp) -> None:
+    """Use this instead of unlink(2) for what has been in the tree. Raises Mounted, OSError; then it is still there."""
+    status, beneath = os.lstat(child, dir_fd=directory), _current.get()
+    if stat.S_ISREG(status.st_mode):
+        for system in () if beneath is None else beneath.systems:
+            with contextlib.suppress(OSError):  # another rename domain, or no space for the name
+                _move(system, child, directory, status, stamp)
+                return
+        if is_mounted(child, directory) if status.st_nlink > 1 else not is_final(child, directory, stamp):
+            raise Mounted
+    os.unlink(child, dir_fd=directory)
+
+
+def _move(system: System, child: bytes, directory: int, status: os.stat_result, stamp: Stamp) -> None:
+    place = RETIRED + b"/" + retired_name(status.st_dev, status.st_ino, stamp, secrets.token_hex(4).encode())
+    try:
+        os.rename(child, place, src_dir_fd=directory, dst_dir_fd=system.private)
+    except FileNotFoundError:
+        os.mkdir(RETIRED, 0o700, dir_fd=system.private)
+        os.rename(child, place, src_dir_fd=directory, dst_dir_fd=system.private)
+    if status.st_nlink > 1:  # a mount goes on showing the removed name, and so protects the inode's last one
+        with contextlib.suppress(OSError):
+            refresh_status(place, system.private)
+            if os.lstat(place, dir_fd=system.private).st_nlink > 1:
+                os.unlink(place, dir_fd=system.private)
+
+
+@contextlib.contextmanager
+def retiring_areas(system: System) -> Iterator[Areas]:
+    """The areas with which `take_files` retires files, if their versions have a `retired_name`. Raises OSError."""
+    run = RETIRED + b"/" + secrets.token_hex(8).encode()
+    for path in (RETIRED, run, run + b"/files"):
+        with contextlib.suppress(FileExistsError):
+            os.mkdir(path, 0o700, dir_fd=system.private)
+    with (
+        opened(os.open(run, DIRECTORY, dir_fd=system.private)) as records,
+        opened(os.open(b"files", DIRECTORY, dir_fd=records)) as files,
+    ):
+        os.close(os.open(_RECORD, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600, dir_fd=records))
+        yield files, records, _RECORD, NO_AREAS[3]
+
+
+def sweep(beneath: Beneath, mounts: MountSnapshot | None = None, rescue: Rescue | None = None) -> None:
+    """Remove the retired files that are final, and offer the others to ``rescue``. Never raises OSError."""
+    mounts = mounts or MountSnapshot()
+    for system in beneath.systems:
+        with contextlib.suppress(OSError):
+            _sweep(system, RETIRED_AREA, mounts, rescue)
+
+
+def _sweep(system: System, path: bytes, mounts: MountSnapshot, rescue: Rescue | None) -> None:
+    with opened(system.open(path, DIRECTORY)) as fd, os.scandir(fd) as listing:
+        for item in list(listing):
+            child = os.fsencode(item.name)
+            with contextlib.suppress(OSError):
+                if item.is_dir(follow_symlinks=False):
+                    _sweep(system, path + b"/" + child, mounts, rescue)
+                    os.rmdir(child, dir_fd=fd)
+                    continue
+                stamp = (int(match[3]), int(match[4])) if (match := _NAME.fullmatch(child)) else None
+                if stamp is None or mounts.is_final(path + b"/" + child, fd, stamp):
+                    os.unlink(child, dir_fd=fd)
+                elif rescue is not None:
+                    rescue(system, child, fd, stamp)
