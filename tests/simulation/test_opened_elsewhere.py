@@ -125,6 +125,43 @@ def test_the_file_arrives_while_the_opening_waits(world, missed):
     assert mode(world.closed[THIRD]) == 0o755 and world.contents() == {SECRET}
 
 
+@pytest.mark.system
+def test_a_possible_opener_that_is_behind_too_confirms_no_file(world):
+    writer, third, path = world.add(), world.hosts[THIRD], TreePath(b"closed/sub/key 2")
+    writer.disk.root.chmod(0o755)
+    world.start(writer)
+    world.converge()
+    world.away(THIRD)
+    world.hidden = {USER: b"2" + SECRET}
+    write(secret := world.closed[OPENER] / "sub/key 2", b"2" + SECRET + world.rng.randbytes(1 << 20))
+    world.scan(OPENER)
+    world.converge()
+    world.away(BEHIND)
+    write(writer.disk.root / "closed/news", b"")  # gives the directory a version
+    world.scan(writer.number)
+    world.converge()
+    world.away(writer.number, OPENER)
+
+    world.start(third)
+    world.submit(third, api.LockRequest(1, "www", (path,)))
+    world.run(10 * SECOND)
+    world.start(world.hosts[OPENER])
+    for step in (secret.unlink, lambda: world.closed[OPENER].chmod(0o755)):
+        world.run(5 * SECOND)
+        step()
+        world.scan(OPENER)
+    assert world.run(30 * SECOND, lambda: mode(world.closed[THIRD]) == 0o755)
+    world.away(OPENER)
+    world.submit(third, api.UnlockRequest(2, 1))
+
+    third.slow, batches = SECOND, third.node.incoming_batches.batches
+    world.start(world.hosts[BEHIND])
+    assert world.run(30 * SECOND, lambda: any(path in one.relevant.paths for one in batches.values()))
+    world.start(writer)
+    world.converge()
+    assert mode(world.closed[THIRD] / "sub/key 2") == 0o600
+
+
 @pytest.mark.deep
 def test_an_overtaken_file_keeps_its_mode_and_is_sent_once(world):
     world.hidden.clear()

@@ -109,8 +109,10 @@ class OpenerInquiries:
             return entries, set()
         doubt = _doubt_about(self.ctx, batch)
         files = doubt.files.keys()
-        # A reply doesn't tell whether the opener's directory is still open. Its own batch will.
-        from_opener = inquiry.outdated | (inquiry.shown & doubt.stale)
+        is_one_away = len(inquiry.probes) < len(inquiry.doubt.openers)
+        # A reply doesn't tell whether the directory is open there, or that node is behind, too. Its own batch will.
+        unproven = doubt.stale | (files - doubt.unopened if is_one_away else set())
+        from_opener = inquiry.outdated | (inquiry.shown & unproven)
         left_out = files & from_opener if inquiry.is_answered else set(files)
         batch.put_off.update(dict.fromkeys(sorted(left_out), CATCHING_UP))
         for path in sorted(files - left_out) if inquiry.awaited else ():
@@ -119,8 +121,7 @@ class OpenerInquiries:
                 batch.put_off[path] = wait_reason(inquiry.awaited)
                 batch.shared.path_failures.cannot_apply(path, batch.put_off[path], b"", now)
         batch.shared.caught_up.skip(sorted(left_out), now)
-        is_one_away = len(inquiry.probes) < len(inquiry.doubt.openers)
-        unconfirmed = doubt.unopened | (files - inquiry.shown if is_one_away else set())
+        unconfirmed = set(files) if is_one_away else doubt.unopened
         return [entry for entry in entries if entry.path not in left_out], unconfirmed
 
     def take_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> set[int]:
