@@ -295,10 +295,11 @@ def _was_restricted(world: World, file: Entry) -> bool:
 
 def _deniable(wanted: Entry, written: list[Entry]) -> int:
     """The mode bits that a file may lose: those that a member's version lacks, in a conflict that its author missed."""
-    files = [one for one in written if one.kind is wanted.kind is Kind.FILE and not one.found]
+    kinds = (Kind.FILE, Kind.TOMBSTONE) if wanted.kind is Kind.FILE else ()
+    files = [one for one in written if one.kind in kinds and not one.found]
     conflicts = ((one, other) for one, other in permutations(files, 2) if not _saw(one, other) and not _saw(other, one))
     limits = [one for one, other in conflicts if not (_saw(wanted, one) and _saw(wanted, other))]
-    return reduce(or_, (~one.mode & 0o077 for one in limits), 0)
+    return reduce(or_, (~one.mode & 0o7777 for one in limits), 0)
 
 
 def _as_the_rules_say(world: World) -> None:
