@@ -417,14 +417,14 @@ PyObject *remove_watches(PyObject *Py_UNUSED(module), PyObject *args) {
 
 enum { UNTOUCHED, TAKEN, MOVED, SUSPECT };
 
-static int parse_removed(PyObject *arguments, struct item *file) {
-    PyObject *signed_as, *version, *record;
+static int parse_retired(PyObject *arguments, struct item *file) {
+    PyObject *signed_as, *record;
     Py_ssize_t size, chunk_size;
     char *signature, *chunk;
     file->ours = -1;
     if (!is_tuple(arguments) ||
-        !PyArg_ParseTuple(arguments, "O&OO&pOOy#", child_name, &file->name, &signed_as, child_name, &file->new_name,
-                          &file->exchange, &version, &record, &chunk, &chunk_size) ||
+        !PyArg_ParseTuple(arguments, "O&OO&pO&Oy#", child_name, &file->name, &signed_as, child_name, &file->new_name,
+                          &file->exchange, child_name, &file->version, &record, &chunk, &chunk_size) ||
         PyBytes_AsStringAndSize(signed_as, &signature, &size))
         return 0;
     if (chunk_size && !set_chunk(file, (const uint8_t *)chunk, chunk_size)) return 0;
@@ -433,8 +433,7 @@ static int parse_removed(PyObject *arguments, struct item *file) {
 }
 
 static int parse_kept(PyObject *arguments, struct item *file) {
-    return parse_removed(arguments, file) && child_name(PyTuple_GetItem(arguments, 4), &file->version) &&
-           child_name(PyTuple_GetItem(arguments, 5), &file->record);
+    return parse_retired(arguments, file) && child_name(PyTuple_GetItem(arguments, 5), &file->record);
 }
 
 static int has_signature(const struct item *file, int with_ctime) {
@@ -468,6 +467,8 @@ static int move_out(const struct call *call, struct item *file) {
 }
 
 static int keep_file(const struct call *call, const struct item *file) {
+    if (call->records < 0)
+        return !renameat2(call->target, file->new_name, call->versions, file->version, RENAME_NOREPLACE);
     if (mkdirat(call->versions, file->name, 0700) && errno != EEXIST) return 0;
     int place = open_beneath(call->versions, file->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC), done = 0;
     if (place < 0) return 0;
@@ -494,7 +495,7 @@ static int take_file(const struct call *call, struct item *file) {
                file->status.st_dev == device && has_signature(file, 0);
     same &= remove_watch(call, file);
     close(fd);
-    int done = same && (call->versions < 0 ? !unlinkat(call->target, file->new_name, 0) : keep_file(call, file));
+    int done = same && keep_file(call, file);
     if ((*call->stopped = moved && !done)) return same ? MOVED : SUSPECT;
     if (file->ours >= 0) close(file->ours);
     file->ours = -1;
@@ -512,7 +513,7 @@ PyObject *take_files(PyObject *Py_UNUSED(module), PyObject *args) {
     if (!PyArg_ParseTuple(args, "iiOOi", &call.directory, &call.target, &areas, &files, &call.inotify) ||
         !is_tuple(areas) ||
         !PyArg_ParseTuple(areas, "iiOL", &call.versions, &call.records, &source, &call.max_blocks) ||
-        (call.versions >= 0 && !child_name(source, &call.source)))
+        (call.records >= 0 && !child_name(source, &call.source)))
         return NULL;
-    return for_each(&(struct operation){call.versions < 0 ? parse_removed : parse_kept, take_file, taken}, &call, files);
+    return for_each(&(struct operation){call.records < 0 ? parse_retired : parse_kept, take_file, taken}, &call, files);
 }

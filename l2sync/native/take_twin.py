@@ -29,8 +29,9 @@ Areas: TypeAlias = tuple[int, int, bytes, int]
 and the most blocks that a file may have."""
 Result: TypeAlias = tuple[int, int, bytes]
 
-NO_AREAS: Areas = (-1, -1, b"", (1 << 63) - 1)
-"""The files are removed, and the names of their versions and records are ignored."""
+ANY_BLOCKS = (1 << 63) - 1
+NO_RECORDS = (-1, b"", ANY_BLOCKS)
+"""The rest of `Areas` for files that are only retired: each gets its version's name in the first directory."""
 UNTOUCHED, TAKEN, MOVED, SUSPECT = range(4)
 _SIGNATURE_SIZE, _CTIME_AT, _CTIME_END = 52, 28, 40
 _HOLD = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -38,7 +39,7 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile], inotify: int) -> list[Result]:
-    """Move regular files with one name to the staging ``area``, check them again there, and keep or remove them.
+    """Move regular files with one name to the staging ``area``, check them again there, and keep or retire them.
 
     A file is moved only if it has its signature, and gets a lease and a watch of the instance ``inotify``, whose events
     the caller drops. It is kept as ``NAME/VERSION``, after its record is linked. The result for each file is one of
@@ -51,12 +52,12 @@ def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile]
       signature before the exchange; else -1 and no bytes. All later files stay untouched.
     - `SUSPECT`: likewise, but the second check has failed. A user may have changed the file.
     """
-    if is_kept := areas[0] >= 0:
+    if is_kept := areas[1] >= 0:
         check_name(areas[2])
     for name, signed, spare, _, version, record, chunk in files:
         if chunk:
             check_chunk(chunk)
-        for one in (name, spare, version, record) if is_kept else (name, spare):
+        for one in (name, spare, version, record) if is_kept else (name, spare, version):
             check_name(one)
         if len(signed) != _SIGNATURE_SIZE:
             raise ValueError("no signature")
@@ -91,10 +92,7 @@ def _take_file(directory: int, area: int, areas: Areas, file: OldFile, inotify: 
         _require(after.st_dev == before.st_dev and after.st_nlink == 1 and _but_ctime(signature(after), signed))
         _require(is_quiet)
         state = MOVED
-        if areas[0] < 0:
-            os.unlink(spare, dir_fd=area)
-        else:
-            _keep(area, areas, file)
+        _keep(area, areas, file)
         state = TAKEN
     if state >= MOVED:
         return state, ours, staged
@@ -133,6 +131,9 @@ def _open_checked(
 
 def _keep(area: int, areas: Areas, file: OldFile) -> None:
     (versions, records, source, _), (name, _, spare, _, version, record, _) = areas, file
+    if records < 0:
+        _require(rename(area, spare, versions, version, RENAME_NOREPLACE))
+        return
     with contextlib.suppress(FileExistsError):
         os.mkdir(name, 0o700, dir_fd=versions)
     place = open_beneath(versions, name, _DIRECTORY)

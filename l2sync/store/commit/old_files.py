@@ -15,7 +15,7 @@ from l2sync.modtree import Entry, TreePath
 from l2sync.modtree.packed_entries import PackedEntries, unpack_sound
 from l2sync.modtree.packed_merge import Comparison, Relation
 from l2sync.native.batch_loops import inspect_entries, take_files
-from l2sync.native.take_twin import MOVED, TAKEN, UNTOUCHED, OldFile, Result
+from l2sync.native.take_twin import MOVED, NO_RECORDS, TAKEN, UNTOUCHED, OldFile, Result
 from l2sync.store.fs import selinux
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.holdings import holds
@@ -25,7 +25,7 @@ from l2sync.store.fs.writers import current_test
 from l2sync.store.history.versions import Keeping
 from l2sync.store.index.index import Row
 from l2sync.store.staging.checked_directories import Checked
-from l2sync.store.staging.retired_files import retired_name, retiring_areas
+from l2sync.store.staging.retired_files import open_retired, retired_name
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.staging.swap import Exchanged, finish_taking, is_diverting
 
@@ -131,13 +131,10 @@ class OldFiles:
             if keeping is not None and not keeping.has_record(run.record):
                 self._outcomes.attempt(self._job(next(waiting)), step)  # it writes the record, to which the others link
             while part := list(islice(waiting, MAX_RUN)):
-                with contextlib.ExitStack() as stack:
-                    left += self._take_run(run, part, keeping, stack)
+                left += self._take_run(run, part, keeping)
         return list(map(self._job, left))
 
-    def _take_run(
-        self, run: _Run, files: list[_Old], keeping: Keeping | None, stack: contextlib.ExitStack
-    ) -> list[_Old]:
+    def _take_run(self, run: _Run, files: list[_Old], keeping: Keeping | None) -> list[_Old]:
         """Returns the files that are untouched."""
         if keeping is not None and not keeping.has_record(run.record):
             return files
@@ -146,7 +143,7 @@ class OldFiles:
             directory = self._enter(run.directory)
             self._writes.watch_plain(self._batch.fd, [one.staged for one in files if one.staged])
             plan = None if keeping is None else keeping.plan(run.directory, run.record, signed)
-            areas = stack.enter_context(retiring_areas(self._batch.beneath.home)) if plan is None else plan.areas
+            areas = (open_retired(self._batch.beneath.home), *NO_RECORDS) if plan is None else plan.areas
         except Exception:  # each job meets the same error, and confines it
             return files
         names, start = (
@@ -157,7 +154,8 @@ class OldFiles:
             (path[start:], row.signature, new.name if new else self._batch.fresh_name(), bool(new), *kept, chunk)
             for (_, path, _, row, new, chunk), kept in zip(files, names, strict=True)
         ]
-        results = take_files(directory, self._batch.fd, areas, old, ONE_SHOTS.fileno())
+        with opened(areas[0]) if plan is None else contextlib.nullcontext():
+            results = take_files(directory, self._batch.fd, areas, old, ONE_SHOTS.fileno())
         if (stop := max(states := [state for state, _, _ in results])) >= MOVED:
             at = states.index(stop)  # first: a wrong file may have the path until then
             finish = partial(self._finish, old[at], directory, results[at], keeping)
@@ -175,8 +173,8 @@ class OldFiles:
         """As `KeepPlan.names`, for files that are not kept."""
         device = self._batch.beneath.home.device
         return [
-            (retired_name(device, signed_inode(sig) or 0, (signed_size(sig), signed_mtime(sig) or 0)), b"%d" % number)
-            for number, sig in enumerate(one.row.signature for one in files)
+            (retired_name(device, signed_inode(sig) or 0, (signed_size(sig), signed_mtime(sig) or 0)), b"")
+            for sig in (one.row.signature for one in files)
         ]
 
     def _job(self, old: _Old) -> Job:

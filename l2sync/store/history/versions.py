@@ -35,7 +35,7 @@ from l2sync.modtree import (
     parent,
     tree_path,
 )
-from l2sync.native.take_twin import NO_AREAS, Areas
+from l2sync.native.take_twin import ANY_BLOCKS, Areas
 from l2sync.store.fs.chunker import READ, Unsettled, hash_file
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
@@ -373,7 +373,7 @@ class Keeping:
         """
         place, now = TreePath(AREA + b"/" + directory if directory else AREA), time.time_ns()
         source, max_blocks = self._versions.records.shared[record], (self._versions.most - _EACH) // 512
-        areas = self._directory(place), self._directory(_RECORD_AREA), source, min(max_blocks, NO_AREAS[3])
+        areas = self._directory(place), self._directory(_RECORD_AREA), source, min(max_blocks, ANY_BLOCKS)
         ids = {author: _id(now, author) for author in {author for _, author, _ in files}}
         names = [
             (ids[author], record_name(TreePath(b"/".join((AREA, path, ids[author]))))) for path, author, _ in files

@@ -17,7 +17,6 @@ from contextvars import ContextVar
 from functools import cached_property
 from typing import TypeAlias
 
-from l2sync.native.take_twin import NO_AREAS, Areas
 from l2sync.store.fs.bind_mounts import all_sources
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.in_use import InUse, check_moved_unused
@@ -35,7 +34,6 @@ Rescue: TypeAlias = Callable[[System, bytes, int, Stamp], None]
 HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)")
 """The name of a rescued file's directory in the quarantine, with its stamp."""
 _NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
-_RECORD = b"record"
 _current = ContextVar[Beneath | None]("retiring", default=None)
 
 
@@ -143,19 +141,11 @@ def _move(system: System, child: bytes, directory: int, status: os.stat_result, 
                 os.unlink(place, dir_fd=system.private)
 
 
-@contextlib.contextmanager
-def retiring_areas(system: System) -> Iterator[Areas]:
-    """The areas with which `take_files` retires files, if their versions have a `retired_name`. Raises OSError."""
-    run = RETIRED + b"/" + secrets.token_hex(8).encode()
-    for path in (RETIRED, run, run + b"/files"):
-        with contextlib.suppress(FileExistsError):
-            os.mkdir(path, 0o700, dir_fd=system.private)
-    with (
-        opened(os.open(run, DIRECTORY, dir_fd=system.private)) as records,
-        opened(os.open(b"files", DIRECTORY, dir_fd=records)) as files,
-    ):
-        os.close(os.open(_RECORD, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600, dir_fd=records))
-        yield files, records, _RECORD, NO_AREAS[3]
+def open_retired(system: System) -> int:
+    """Open the directory of the retired files, each of which must have its `retired_name`. Raises OSError."""
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(RETIRED, 0o700, dir_fd=system.private)
+    return system.open(RETIRED_AREA, DIRECTORY)
 
 
 def sweep(beneath: Beneath, mounts: MountSnapshot | None = None, rescue: Rescue | None = None) -> None:
@@ -163,20 +153,15 @@ def sweep(beneath: Beneath, mounts: MountSnapshot | None = None, rescue: Rescue 
     mounts = mounts or MountSnapshot()
     for system in beneath.systems:
         with contextlib.suppress(OSError):
-            _sweep(system, RETIRED_AREA, mounts, rescue)
+            _sweep(system, mounts, rescue)
 
 
-def _sweep(system: System, path: bytes, mounts: MountSnapshot, rescue: Rescue | None) -> None:
-    with opened(system.open(path, DIRECTORY)) as fd, os.scandir(fd) as listing:
-        for item in list(listing):
-            child = os.fsencode(item.name)
+def _sweep(system: System, mounts: MountSnapshot, rescue: Rescue | None) -> None:
+    with opened(system.open(RETIRED_AREA, DIRECTORY)) as fd:
+        for match in filter(None, map(_NAME.fullmatch, map(os.fsencode, os.listdir(fd)))):
+            child, stamp = match[0], (int(match[3]), int(match[4]))
             with contextlib.suppress(OSError):
-                if item.is_dir(follow_symlinks=False):
-                    _sweep(system, path + b"/" + child, mounts, rescue)
-                    os.rmdir(child, dir_fd=fd)
-                    continue
-                stamp = (int(match[3]), int(match[4])) if (match := _NAME.fullmatch(child)) else None
-                if stamp is None or mounts.is_final(path + b"/" + child, fd, stamp):
+                if mounts.is_final(RETIRED_AREA + b"/" + child, fd, stamp):
                     os.unlink(child, dir_fd=fd)
                 elif rescue is not None:
                     rescue(system, child, fd, stamp)

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from l2sync.native import twin
-from l2sync.native.take_twin import MOVED, NO_AREAS, SUSPECT, TAKEN, UNTOUCHED
+from l2sync.native.take_twin import MOVED, NO_RECORDS, SUSPECT, TAKEN, UNTOUCHED
 from l2sync.store.fs.stat import signature
 from l2sync.store.fs.write_watch import FILES
 
@@ -30,6 +30,7 @@ class Site:
         self.tree, self.area, *kept = (stack.enter_context(opened(root / place)) for place in PLACES)
         (root / "records/source").write_text("record")
         self.areas = (*kept, b"source", 1000)
+        self.retiring = (kept[0], *NO_RECORDS)
 
     def add(self, name, exchange):
         (self.root / "tree" / name).write_text("old")
@@ -80,13 +81,14 @@ STOPS = {
 
 @pytest.mark.parametrize("exchange", [False, True])
 @pytest.mark.parametrize("keeps", [False, True])
-def test_a_file_is_kept_or_removed(native, exchange, keeps):
+def test_a_file_is_kept_or_retired(native, exchange, keeps):
     with new_site() as site:
         file, blocks = site.add("f", exchange), (site.root / "tree/f").stat().st_blocks
-        results = site.take(native, site.areas if keeps else NO_AREAS, [file])
+        results = site.take(native, site.areas if keeps else site.retiring, [file])
         assert results == [(TAKEN, blocks, b"")]
         wanted = {"records/source": "record"} | ({"tree/f": "new"} if exchange else {})
-        assert site.contents() == wanted | ({"versions/f/id": "old", "records/f": "record"} if keeps else {})
+        wanted |= {"versions/f/id": "old", "records/f": "record"} if keeps else {"versions/id": "old"}
+        assert site.contents() == wanted
 
 
 @pytest.mark.parametrize("refusal", REFUSALS)
@@ -95,8 +97,8 @@ def test_an_unusual_file_is_untouched_and_the_next_one_is_taken(native, refusal)
         files = [site.add("f", True), site.add("g", False)]
         REFUSALS[refusal](site, site.root / "tree/f")
         before = site.contents()
-        assert [one[0] for one in site.take(native, NO_AREAS, files)] == [UNTOUCHED, TAKEN]
-        assert site.contents() | {"tree/g": "old"} == before
+        assert [one[0] for one in site.take(native, site.retiring, files)] == [UNTOUCHED, TAKEN]
+        assert site.contents() | {"tree/g": "old"} == before | {"versions/id": "old"}
 
 
 @pytest.mark.parametrize(("content", "state"), [(b"old", TAKEN), (b"OLD", UNTOUCHED), (b"older", UNTOUCHED)])
@@ -104,8 +106,8 @@ def test_content_is_compared_if_a_chunk_is_given(native, content, state):
     with new_site() as site:
         file, chunk = site.add("f", False)[:-1], blake3(content).digest() + len(content).to_bytes(4, "big")
         with pytest.raises(ValueError, match="no record"):
-            site.take(native, NO_AREAS, [(*file, chunk[1:])])
-        assert site.take(native, NO_AREAS, [(*file, chunk)])[0][0] == state
+            site.take(native, site.retiring, [(*file, chunk[1:])])
+        assert site.take(native, site.retiring, [(*file, chunk)])[0][0] == state
 
 
 def test_a_file_with_too_many_blocks_is_untouched(native):
@@ -116,7 +118,7 @@ def test_a_file_with_too_many_blocks_is_untouched(native):
 
 def test_a_file_without_a_watch_is_untouched(native):
     with new_site() as site:
-        assert site.take(native, NO_AREAS, [site.add("f", False)], inotify=-1) == [(UNTOUCHED, -1, b"")]
+        assert site.take(native, site.retiring, [site.add("f", False)], inotify=-1) == [(UNTOUCHED, -1, b"")]
 
 
 UNSEEN_WRITE = """
@@ -136,9 +138,9 @@ int renameat2(int from, const char *old, int to, const char *new, unsigned flags
 """
 TAKE_ONE = """
 from l2sync.native import _compiled
-from tests.unit.native.test_take_files import NO_AREAS, new_site
+from tests.unit.native.test_take_files import new_site
 with new_site() as site:
-    print(site.take(_compiled, NO_AREAS, [site.add("f", False)])[0][0], site.contents()["area/f"])
+    print(site.take(_compiled, site.retiring, [site.add("f", False)])[0][0], site.contents()["area/f"])
 """
 
 
@@ -176,7 +178,7 @@ def test_both_do_the_same_and_leak_nothing(compiled, cases, keeps):
                     (REFUSALS | STOPS)[change](site, site.root / f"tree/f{number}")
             info = Path(f"/proc/self/fdinfo/{FILES.fileno()}")
             descriptors, watches = os.listdir("/proc/self/fd"), info.read_text()
-            results = site.take(native, site.areas if keeps else NO_AREAS, files)
+            results = site.take(native, site.areas if keeps else site.retiring, files)
             for state, number, _ in results:
                 if state == MOVED and number >= 0:
                     os.close(number)

@@ -54,7 +54,7 @@ NAMES_IN = {
     "pending_io": {"write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
-    "retired_files": {"rename", "mkdir", "unlink", "rmdir"},
+    "retired_files": {"rename", "mkdir", "unlink"},
     "ballast": {"unlink"},
     "mounted_files": {"rename_beneath", "rmtree"},
     "former_markers": {"unlink"},
