@@ -79,7 +79,7 @@ class IncomingBatch:
     was_paused: bool = False
     """Whether a pause may have caused its failures. They get no retry delay, in which pointers would overtake them."""
     follows: frozenset[BatchKey] = frozenset()
-    """If it has pointers or deletions: the batches that it must not overtake."""
+    """The batches that it must not overtake."""
     group: dict[int, frozenset[TreePath]] = field(default_factory=dict)
     """In a group commit: the paths of each batch by its number, also of this one."""
     entry_bytes: int = 0
@@ -146,6 +146,13 @@ class IncomingBatch:
     def can_commit(self) -> bool:
         """Whether the lock has ended, all content is here, and the disk is not still staging."""
         return self.commit is CommitState.RELEASED and self.content in (ContentState.IN_MEMORY, ContentState.STAGED)
+
+    def needs_rename_in(self, other: IncomingBatch) -> bool:
+        """Whether this batch would make a directory that the other brings as a pointer."""
+        own = {entry.path for entry in self.relevant.exceptions if entry.kind is Kind.DIR}
+        renamed = (one.path for one in other.relevant.exceptions if one.kind is Kind.DIR and one.is_pointer)
+        standing = map(self.shared.tree.get, own.intersection(renamed) if own else ())
+        return any(mine is None or mine.kind is not Kind.DIR for mine in standing)
 
     def add(self, first: int, packed: tuple[bytes, ...]) -> None:
         """Add the entries of one message. Raises MalformedEntry if one is malformed, or doesn't follow those before."""

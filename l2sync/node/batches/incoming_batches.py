@@ -207,15 +207,17 @@ class IncomingBatches(Component):
     def _predecessors(self, batch: IncomingBatch) -> list[IncomingBatch]:
         """The batches that one which is released now must not overtake.
 
-        Deletions follow pointers, since they may remove a link's former target. To rule out a cycle, they don't if a
-        pointer follows them.
+        Deletions follow pointers, since they may remove a link's former target. A change of a renamed directory follows
+        the rename, or the directory would appear without its content. To rule out a cycle, neither does if a pointer
+        follows it.
         """
         others = [other for other in self.batches.values() if other.shared is batch.shared and other.relevant]
         if batch.has_pointers and batch.relevant:
             return [other for other in others if self._precedes(other, batch)]
-        if True in batch.relevant.deleted and not any(batch.key in other.follows for other in others):
-            return [other for other in others if other.released and other.has_pointers]
-        return []
+        pointers = [other for other in others if other.released and other.has_pointers]
+        if not pointers or any(batch.key in other.follows for other in others):
+            return []
+        return pointers if True in batch.relevant.deleted else list(filter(batch.needs_rename_in, pointers))
 
     def _precedes(self, other: IncomingBatch, batch: IncomingBatch) -> bool:
         """Whether the origin of a batch that is released now may have committed another one.
