@@ -25,6 +25,8 @@ from l2sync.agent.host.join_marks import clear_invited, mark_invited
 from l2sync.agent.runtime import scan_forecast, udp_service
 from l2sync.agent.runtime.open_link import EVERYWHERE, OpenLink, open_link, ping_opener
 from l2sync.link import MultiLink
+from l2sync.modtree import Kind
+from l2sync.node.batches.incoming_batch import IncomingBatch
 from l2sync.schema.named import Named
 from l2sync.schema.requests import Reply, StatusQuery, decode_reply, encode_line
 from l2sync.schema.status import Status
@@ -57,6 +59,7 @@ def replace_io() -> None:
         _module(package, "agent.agent").open_link = _open_link
     udp_service.bind_udp, udp_service.UdpSocket = lambda port: None, _open_udp_socket
     TreeStore.commit = _noting_restores(TreeStore.commit)
+    IncomingBatch.advance = _noting_deferrals(IncomingBatch.advance)
     trio.to_thread.run_sync = run_in_no_thread
     scan_forecast.threading = SimpleNamespace(Thread=inline_thread, Event=scan_forecast.threading.Event)
     msgspec.structs.fields = cache(msgspec.structs.fields)  # it evaluates annotations for each configuration
@@ -67,6 +70,16 @@ def _noting_restores(commit: Callable[..., T]) -> Callable[..., T]:
     def noted(store: TreeStore, key: tuple[int, int], *more: object) -> T:
         cast(AgentProcess, current_agent()).has_restored |= key[1] >= FIRST_BATCH
         return commit(store, key, *more)
+
+    return noted
+
+
+def _noting_deferrals(advance):
+    def noted(batch, state):
+        for entry in batch.entries.exceptions:
+            if entry.kind is Kind.DIR and entry.is_pointer:
+                current_agent().host.has_deferred[os.fsdecode(entry.path)] = entry.path in batch.put_off
+        advance(batch, state)
 
     return noted
 
@@ -243,6 +256,8 @@ class Host:
         self.package = RELEASED if number in world.scenario.released else CURRENT
         self.released_until = -1
         """When an agent of 0.2.0 last ended here (ns)."""
+        self.has_deferred: dict[str, bool] = {}
+        """For each renamed directory, whether the agent has put it off when a batch last brought it."""
         self.disk = Disk(home)
         self.config, self.socket = home / "l2sync.toml", home / "control"
         self.port = world.switch.add_port()

@@ -811,8 +811,8 @@ class Together(Judge):
                 doubt = self.record.void.get(act) or self.by_release(act.time, *relays) or self.world.names.excuse(act)
                 if self.world.troubled(host, act.time, "full"):
                     doubt = "the disk is full"
-                if self._changed_while_apart(host, directory):
-                    doubt = "the directory has changed since, while the hosts were apart"
+                if self._changed_while_missed(host, directory):
+                    doubt = "the directory has changed since, and the host has missed or deferred its rename"
                 if directory in self.world.unwatched:
                     doubt = UNWATCHED
                 if self._is_made_elsewhere(directory):
@@ -828,13 +828,12 @@ class Together(Judge):
         is_equal = any(one.host != act.host and one.after == act.after for one in self.record.by_path[act.path])
         return is_equal or any(one.after is not None and one.after.kind == "dir" for one in rivals)
 
-    def _changed_while_apart(self, host: Host, directory: Act) -> bool:
+    def _changed_while_missed(self, host: Host, directory: Act) -> bool:
         later = (act for act in self.record.acts if act.time > directory.time)
         changed = any(directory.path in (act.path, *ancestors(act.path)) for act in later)
-        return changed and any(
-            self.world.troubled(one, directory.time - 3 * SECOND, *OUTAGES)
-            for one in (host, self.world.hosts[directory.host])
-        )
+        pair = host, self.world.hosts[directory.host]
+        were_apart = any(self.world.troubled(one, directory.time - 3 * SECOND, *OUTAGES) for one in pair)
+        return changed and (were_apart or host.has_deferred.get(directory.path, False))
 
     def converged(self) -> None:
         world, scenario = self.world, self.world.scenario
