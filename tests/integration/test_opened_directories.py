@@ -74,3 +74,19 @@ def test_an_edit_that_beats_the_deletion(three: Cluster, tmp_path: Path, third: 
         assert (agent.tree / KEY).read_text() == "second" and not can_read(agent, KEY)
         assert can_read(agent, "closed/page")
     three.judge()
+
+
+def test_a_new_link_does_not_wait_for_an_opener_that_was_forgotten_before_a_restart(three):
+    a, b, c = three.agents
+    three.start()
+    three.flush()
+    assert b.end() == 0
+    (a.tree / "closed").chmod(0o755)
+    assert wait(lambda: mode(c.tree / "closed") == 0o755)
+    assert a.end() == 0
+    assert wait(lambda: c.ask("forget", "web0").returncode == 0)
+    assert c.end() == 0
+    (b.tree / "closed/new").symlink_to("page")
+    b.start()
+    c.start()
+    assert wait(lambda: (c.tree / "closed/new").is_symlink() and mode(b.tree / "closed") == 0o755)

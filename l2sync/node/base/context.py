@@ -104,7 +104,7 @@ class Context:
     features: Feature = ALL_FEATURES
     """The features that this node announces. Tests set fewer before the start, to stand for an older agent."""
     departed: set[str] = field(default_factory=set)
-    """The known nodes that a user has had forgotten, and that have not been online since. It is not saved."""
+    """The known nodes that are forgotten, and have not been online since. The agent sets it at the start."""
     _acquainted: bool = False
     by_tag: dict[int, SharedTree] = field(default_factory=dict)
 
