@@ -21,6 +21,7 @@ from .commit.unplaced_files import UnplacedFiles
 from .commit.unsynced_entries import Restrictions
 from .commit.waiting_paths import WaitingPaths
 from .fs.open_directories import Directories
+from .fs.stat import signed_size
 from .fs.timestamp_granularity import flag_if_racy
 from .fs.tree_root import Beneath, System
 from .history.opened_directories import note_openings
@@ -33,11 +34,12 @@ from .root.mounts import clean
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.scan_session import ScanSession
-from .staging.deferred_free import DeferredFree
+from .staging.deferred_free import LARGE, DeferredFree
 from .staging.free_space import Reservations
 from .staging.io_threads import IoThreads
 from .staging.pending_io import sync_overlapped
 from .staging.prepare import Preparation, StagingResult
+from .staging.retired_files import sweep
 from .staging.reusable_staging import ReusableStaging
 from .staging.spare_files import SpareFiles
 from .staging.staging import StagedBatch
@@ -88,6 +90,7 @@ class Batches:
         """The commits that ended half-way."""
         self.former: list[tuple[TreePath, bytes]] = []
         """The paths and earlier signatures of recent commits. They give a rescued file its name."""
+        self._unswept_bytes = 0
         self.arrivals = OwnArrivals()
         self.threads: IoThreads | None = None
         """If set, staging may go on after `prepare` and `store` have returned: see `pending`."""
@@ -231,6 +234,10 @@ class Batches:
         with suppress(Paused):  # the next operation raises it
             self._guard.changed()
         self._index.set_signatures(refreshed.items())
+        self._unswept_bytes += sum(signed_size(row.signature) for row in applier.known.values() if row.signature)
+        if self._unswept_bytes >= LARGE:  # retired files take other programs' space, and their owners' quota
+            self._unswept_bytes = 0
+            sweep(beneath)
         self.spares.note_commit(beneath, records.exceptions(), (file.inode for file in batch.files.values()))
         if last and waiting:
             self._reusable_staging.forget(beneath, waiting)

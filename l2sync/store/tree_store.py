@@ -267,6 +267,8 @@ class TreeStore:
         self.freeing.finish()
         if until is not None:
             self._batches.spares.clear()
+            with suppress(Paused), self._access.trusted() as beneath:
+                sweep(beneath)
         with self._access.index_errors():
             self.index.undo_log.set_presence(RowKind.ALONE if until is None else RowKind.STOPPED)
             self.guard.pause(until)

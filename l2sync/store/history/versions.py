@@ -14,6 +14,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import sqlite3
 import stat
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -81,6 +82,8 @@ _FEW = 8
 _COPY = b"kept"
 """Name of an unfinished copy in the staging area."""
 _KEPT = (Kind.FILE, Kind.LINK)
+_SETTLED = "versions_settled"
+"""The index's key of a time (ns since 1970). Files that were kept before it need no more search for mounts."""
 
 
 class Versions:
@@ -101,6 +104,7 @@ class Versions:
         self.evictions = Evictions(index)
         self._known: Retention | None = None
         self._is_counted = False
+        self._settled_ns = int(saved) if (saved := index.meta(_SETTLED) or "").isdecimal() else 0
         self._unsettled: dict[TreePath, Stamp] = {}
         """The kept files that a bind mount may still write to, by place."""
 
@@ -124,6 +128,8 @@ class Versions:
     @contextlib.contextmanager
     def keeping_anyway(self, beneath: Beneath, targets: Iterable[Target] | None = None) -> Iterator[Keeping]:
         """As `keeping`, but also if no versions are kept: a restore must not lose the user's own file."""
+        if not self._settled_ns:
+            self._note_settled()
         with Directories(beneath) as directories:
             builder = RecordBuilder(beneath, self._index, former_access(self._index, targets))
             yield Keeping(self, beneath, directories, builder)
@@ -143,7 +149,9 @@ class Versions:
         if self._known is None:
             self._known = Retention(_count(beneath))
             if not self._is_counted:
-                found = {one.place: _former_stamp(beneath, one) for one in self._known if one.kind is Kind.FILE}
+                since = self._settled_ns or time.time_ns()
+                files = (one for one in self._known if one.kind is Kind.FILE and one.kept_ns >= since)
+                found = {one.place: _former_stamp(beneath, one) for one in files}
                 self._unsettled, self._is_counted = found | self._unsettled, True
         return self._known
 
@@ -151,7 +159,7 @@ class Versions:
         """Retire the kept files that were written to. Returns their paths, by inode. Never raises OSError."""
         if not self._is_counted:
             self._retention(beneath)
-        written = dict[int, TreePath]()
+        written, had_any = dict[int, TreePath](), bool(self._unsettled)
         for place, stamp in list(self._unsettled.items()):
             with contextlib.suppress(OSError):
                 with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
@@ -163,7 +171,14 @@ class Versions:
                         self.recount()
                         continue
                 del self._unsettled[place]
+        if had_any and not self._unsettled:
+            self._note_settled()
         return written
+
+    def _note_settled(self) -> None:
+        self._settled_ns = time.time_ns()
+        with contextlib.suppress(sqlite3.OperationalError):  # a full disk; the next start then checks more files
+            self._index.set_meta(_SETTLED, str(self._settled_ns))
 
     def _remove(self, beneath: Beneath, place: TreePath, kind: Kind) -> None:
         with contextlib.suppress(OSError), Directories(beneath) as directories:

@@ -6,6 +6,7 @@ import contextlib
 import os
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -125,3 +126,28 @@ def test_a_mounted_file_of_another_subvolume_stays(site, tmp_path, keep_ns, chan
         inside.write_text("of the container")
     assert [file.read_text() for file in s.there.iterdir()] == ["of the container"]
     assert not s.b.store.history.versions()
+
+
+def test_retired_files_go_when_they_take_much_space_and_at_a_pause(pair):
+    a, b = pair
+    for _ in range(5):
+        (a.root / "file").write_bytes(os.urandom(LARGE // 3))
+        b.mirror(a)
+        assert sum(one.stat().st_size for one in b.root.glob(".l2sync/retired/*")) <= LARGE + 100
+    (a.root / "a").write_text("second")
+    b.mirror(a)
+    b.store.pause(0)
+    assert not list(b.root.glob(".l2sync/retired/*"))
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_a_version_that_was_touched_after_its_check_stays_one(pair):
+    a, b = pair
+    (a.root / "file").unlink()
+    b.mirror(a)
+    assert notices(b) == []
+    (kept,) = b.store.history.versions()
+    time.sleep(0.02)  # file times have a coarse clock
+    os.utime(b.root / kept.place.decode())
+    b.reopen()
+    assert notices(b) == [] and len(b.store.history.versions()) == 1
