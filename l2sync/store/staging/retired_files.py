@@ -90,8 +90,11 @@ def retired_name(device: int, inode: int, stamp: Stamp, unique: bytes = b"0") ->
 
 
 def is_mounted(child: bytes, directory: int) -> bool:
-    """Whether an open directory's child is a mounted regular file. Slow: it reads all tables. Raises OSError."""
+    """Whether an open directory's child is or holds a mounted file. Slow: it reads all tables. Raises OSError."""
     status = os.lstat(child, dir_fd=directory)
+    if stat.S_ISDIR(status.st_mode):
+        inside = b"/%b/" % _tail(_place(child, directory))
+        return any(inside in source for source in all_sources())
     return stat.S_ISREG(status.st_mode) and MountSnapshot().has(_place(child, directory), status)
 
 
