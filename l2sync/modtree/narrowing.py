@@ -31,7 +31,8 @@ def narrowed(winner: Entry, versions: Iterable[Entry], vector: VersionVector) ->
             continue
         theirs, own = unseen_marks(loser, winner), unseen_marks(winner, loser)
         if any(theirs):
-            file = _within(file, loser, is_stale=file is winner and theirs > own and not own[0])
+            is_stale = not own.change and (theirs.change or not own.narrowing)
+            file = _within(file, loser, is_stale and file is winner)
         elif not any(own) and _may_be_unmarked_change(loser, winner):
             file = _within(file, loser, is_stale=False)
     return replace(file, version=vector if rights(file) == rights(winner) else with_narrowing(vector, file))

@@ -7,6 +7,7 @@ has changed the rights from one that only carries old ones along. Agents that kn
 from __future__ import annotations
 
 import stat
+from typing import NamedTuple
 
 from blake3 import blake3
 from msgspec.structs import replace
@@ -26,6 +27,13 @@ _CHANGES, _NARROWINGS = FILE_IDS[1::2], FILE_IDS[2::2]
 _GROUP_EDITS = stat.S_IRGRP | stat.S_IWGRP
 _MAX_DOTS_BY_REPLICA = 16
 """A longer vector gets one mark for each lineage, not for each replica id. Else a busy file would fill it."""
+
+
+class Marks(NamedTuple):
+    """Whether there is a mark of a user's ``change``, and one of a merge's ``narrowing``."""
+
+    change: bool
+    narrowing: bool
 
 
 def rights(file: Entry) -> tuple[object, ...]:
@@ -68,10 +76,10 @@ def in_next_owner_generation(version: VersionVector) -> VersionVector:
     return _incremented(version, _OWNER_GENERATION)
 
 
-def unseen_marks(file: Entry, other: Entry) -> tuple[bool, bool]:
-    """Whether a version includes a user's change of the rights that the other doesn't, and whether a narrowing."""
+def unseen_marks(file: Entry, other: Entry) -> Marks:
+    """The marks that a version has, and the other lacks."""
     unseen = [replica for replica, count in file.version.dots if count > other.version.counter(replica)]
-    return any(one in _CHANGES for one in unseen), any(one in _NARROWINGS for one in unseen)
+    return Marks(any(one in _CHANGES for one in unseen), any(one in _NARROWINGS for one in unseen))
 
 
 def has_former_owner(file: Entry, other: Entry, has_beaten_deletion: bool) -> bool:
