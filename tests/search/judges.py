@@ -441,7 +441,10 @@ class Order(Judge):
             return excuse
         if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
             return "a file that can't be created holds up only the links to it"
-        relays = (one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit)
+        relays = [one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit]
+        rivals = {act.host for act in acts if act.is_concurrent(pointer)} - {host.number, pointer.host}
+        if self.by_release(pointer.time, *rivals.intersection(one.number for one in relays)):
+            return "0.2.0 relays a peer's pointer in place of its own queued one"
         if any(one is not host and self.record.is_behind(one.number, file) for one in relays):
             return "another host, which could not update the file, relays the pointer"  # it was judged there
         refused = (one for one in ancestors(file.path) if self.world.refused_at.get((host, one), 0) > file.time)
