@@ -136,7 +136,6 @@ class NodeRuntime:
         config, timers, state_dir = inputs.config, inputs.coalesced_timers, Path(inputs.config.node.state_dir)
         self.node, self._looker, self._udp = node, looker, inputs.udp
         attendance = Attendance(state_dir, config.cluster.expect, config.cluster.min_nodes)
-        node.ctx.departed = attendance.forgotten(node.ctx.absent())
         savers = partial(NODES.save, state_dir), partial(BANS.save, state_dir), partial(save_join_mark, state_dir)
         handlers = EffectHandlers(*savers, attendance.forget, self._quorum_message, self._quorum_peer_lost)
         self.driver = driver = Driver(node, inputs.link, handlers, timers)

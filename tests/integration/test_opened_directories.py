@@ -76,7 +76,7 @@ def test_an_edit_that_beats_the_deletion(three: Cluster, tmp_path: Path, third: 
     three.judge()
 
 
-def test_a_new_link_does_not_wait_for_an_opener_that_was_forgotten_before_a_restart(three):
+def test_forget_frees_a_new_link_also_if_the_opener_is_no_longer_missed(three):
     a, b, c = three.agents
     three.start()
     three.flush()
@@ -89,4 +89,6 @@ def test_a_new_link_does_not_wait_for_an_opener_that_was_forgotten_before_a_rest
     (b.tree / "closed/new").symlink_to("page")
     b.start()
     c.start()
+    c.ask_until(["web0 may have removed this link"], "status")
+    assert c.ask("forget", "web0").returncode == 0
     assert wait(lambda: (c.tree / "closed/new").is_symlink() and mode(b.tree / "closed") == 0o755)

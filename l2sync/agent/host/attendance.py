@@ -40,7 +40,6 @@ class Attendance:
         self._state_dir = state_dir
         self._clock = clock
         heard = state_dir and HEARD.load_or_warn(state_dir, "nodes that are away now are not missed")
-        self._was_saved = bool(heard)
         self._heard = heard or {}  # nodes are recorded again when they come online
         self._here: dict[str, int] = {}
         """The online nodes, and since when each has been online (s since 1970)."""
@@ -79,10 +78,6 @@ class Attendance:
         if self._heard.pop(name, None) is not None:
             self._saved = self._saved[0], 0.0
             structlog.get_logger().warning("node_departed", node=name, by=by)
-
-    def forgotten(self, names: Iterable[str]) -> set[str]:
-        """Those of these former peers that are no longer missed; none if no list of known nodes was saved."""
-        return set(names).difference(self._heard, self.expect) if self._was_saved else set()
 
     def since(self, name: str) -> int:
         """Since when a node has been online, or away (s since 1970); 0 if that is unknown."""

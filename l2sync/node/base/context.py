@@ -104,7 +104,7 @@ class Context:
     features: Feature = ALL_FEATURES
     """The features that this node announces. Tests set fewer before the start, to stand for an older agent."""
     departed: set[str] = field(default_factory=set)
-    """The known nodes that are forgotten, and have not been online since. The agent sets it at the start."""
+    """The known nodes that a user has had forgotten, and that have not been online since. It is not saved."""
     _acquainted: bool = False
     by_tag: dict[int, SharedTree] = field(default_factory=dict)
 
@@ -196,6 +196,10 @@ class Context:
     def absent(self) -> set[str]:
         """The nodes that this one has met, and that are not online."""
         return self.cluster.cluster_state.registry.keys() - {self.name, *(peer.name for peer in self.online())}
+
+    def may_return(self) -> set[str]:
+        """The `absent` nodes that are neither `departed` nor banned."""
+        return {name for name in self.absent() - self.departed if not self.cluster.cluster_state.bans.banned(name)}
 
     def trees_of(self, peer: Peer) -> Iterator[tuple[SharedTree, TreeState]]:
         """The trees of this node that a peer has announced, each with its state there."""

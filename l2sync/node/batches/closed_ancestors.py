@@ -112,9 +112,8 @@ def awaited_hosts(ctx: Context, shared: SharedTree, openers: Set[int]) -> list[s
     """
     if len(sessions_of(ctx, shared, openers)) == len(openers):
         return []
-    away = {name for name in ctx.absent() - ctx.departed if not ctx.cluster.cluster_state.bans.banned(name)}
     unheard = (peer.name for peer in ctx.online() if not peer.pinged)
-    return sorted(away.union(unheard, (peer.name for peer, _ in ctx.left_out(shared))))
+    return sorted(ctx.may_return().union(unheard, (peer.name for peer, _ in ctx.left_out(shared))))
 
 
 def wait_reason(hosts: Sequence[str]) -> str:
