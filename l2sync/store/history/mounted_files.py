@@ -14,31 +14,35 @@ import secrets
 import shutil
 import stat
 from collections.abc import Iterator
+from functools import cache
 from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import PRIVATE, InvalidPath, TreePath, name, parent, tree_path
+from l2sync.modtree import PRIVATE, InvalidPath, Kind, TreePath, name, parent, tree_path
 from l2sync.store.fs.bind_mounts import BindMount, bind_mounts, command_of
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.mount_table import source_of
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, stat_beneath
 from l2sync.store.fs.stat import signature, signed_inode
 from l2sync.store.fs.tree_root import Beneath, System
-from l2sync.store.index.index import Index
+from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
-from l2sync.store.staging.retired_files import HOLDER, MountSnapshot, Stamp, stamp_of, sweep
+from l2sync.store.staging.retired_files import HOLDER, MountSnapshot, Stamp, retired_inode, stamp_of, sweep
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
 
 from .kept import AREA as VERSIONS
 from .versions import Versions
 
 _MAX_MOUNTS = 1024
+_MAX_FORMER = 10_000
+"""Rows that are remembered beyond a check, for kept files that it could not settle."""
 
 
 class Notice(NamedTuple):
@@ -103,17 +107,33 @@ class MountedFiles:
             yield
         self.check(beneath)
 
-    def settle(self, beneath: Beneath, versions: Versions, former: list[tuple[TreePath, bytes]]) -> None:
+    def settle(self, beneath: Beneath, versions: Versions, former: list[tuple[TreePath, Row]]) -> None:
         """Remove the retired files, or move them to the quarantine, and then `check`. Never raises OSError.
 
-        ``former``: the paths and signatures that they may have had. The list is emptied.
+        ``former``: the paths and rows that they may have had. Those that are settled are removed.
         """
-        paths = versions.settle(beneath, mounts := MountSnapshot())
+
+        @cache
+        def by_path_and_inode() -> dict[bytes | int | None, list[Row]]:
+            rows = dict[bytes | int | None, list[Row]]()
+            for path, row in former:
+                for key in (path, signed_inode(row.signature)) if row.kind is Kind.FILE else ():
+                    rows.setdefault(key, []).append(row)
+            return rows
+
+        def is_intact(key: bytes | int, child: bytes, directory: int) -> bool:
+            entries = (row.entry() for row in by_path_and_inode().get(key, ()))
+            reads = ((one, read_again(child, directory, one, beneath.home.xattrs, wait=False)) for one in entries)
+            return any(read is not None and read.chunks == one.chunks for one, read in reads)
+
+        paths = versions.settle(beneath, mounts := MountSnapshot(), is_intact)
         rescued = list[bytes]()
 
         def rescue(system: System, child: bytes, directory: int, stamp: Stamp) -> None:
-            inode = stat_beneath(directory, child).st_ino
-            found = (path for path, sig in reversed(former) if signed_inode(sig) == inode)
+            inode, current = retired_inode(child), stamp_of(stat_beneath(directory, child))
+            if current != stamp and is_intact(inode, child, directory):
+                stamp = current  # so `check` removes it, unless it is mounted
+            found = (row.entry().path for row in reversed(by_path_and_inode().get(inode, ())))
             path = paths.get(inode) or next(found, b"inode-%d" % inode)
             rest = TreePath(path.removeprefix(system.top + b"/"))
             with self._new_holder(system, rest, stamp) as fd:
@@ -121,7 +141,9 @@ class MountedFiles:
             rescued.append(child)
 
         sweep(beneath, mounts, rescue)
-        former.clear()
+        if not versions.has_unsettled:
+            former.clear()
+        del former[:-_MAX_FORMER]
         if rescued:
             self._refresh(beneath, fully=True)
         self.check(beneath)

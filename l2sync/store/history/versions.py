@@ -53,6 +53,7 @@ from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
 from l2sync.store.staging.retired_files import (
+    IsIntact,
     Mounted,
     MountSnapshot,
     Stamp,
@@ -105,8 +106,14 @@ class Versions:
         self._known: Retention | None = None
         self._is_counted = False
         self._settled_ns = int(saved) if (saved := index.meta(_SETTLED) or "").isdecimal() else 0
+        self._was_settled = bool(self._settled_ns)
         self._unsettled: dict[TreePath, Stamp] = {}
         """The kept files that a bind mount may still write to, by place."""
+
+    @property
+    def has_unsettled(self) -> bool:
+        """Whether a bind mount may still write to a kept file."""
+        return bool(self._unsettled)
 
     @property
     def brief(self) -> bool:
@@ -150,12 +157,15 @@ class Versions:
             self._known = Retention(_count(beneath))
             if not self._is_counted:
                 since = self._settled_ns or time.time_ns()
-                files = (one for one in self._known if one.kind is Kind.FILE and one.kept_ns >= since)
-                found = {one.place: _former_stamp(beneath, one) for one in files}
+                found = {
+                    one.place: _former_stamp(beneath, one) if one.kept_ns >= since else (one.size, one.mtime_ns)
+                    for one in self._known
+                    if one.kind is Kind.FILE and (one.kept_ns >= since or not self._was_settled)
+                }
                 self._unsettled, self._is_counted = found | self._unsettled, True
         return self._known
 
-    def settle(self, beneath: Beneath, mounts: MountSnapshot) -> dict[int, TreePath]:
+    def settle(self, beneath: Beneath, mounts: MountSnapshot, is_intact: IsIntact) -> dict[int, TreePath]:
         """Retire the kept files that were written to. Returns their paths, by inode. Never raises OSError."""
         if not self._is_counted:
             self._retention(beneath)
@@ -166,7 +176,10 @@ class Versions:
                     if not mounts.is_final(place, fd, stamp):
                         if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp:
                             continue
-                        written[status.st_ino] = TreePath(parent(place)[len(AREA) + 1 :])
+                        if is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd):
+                            self._unsettled[place] = stamp_of(status)
+                            continue
+                        written[status.st_ino] = path
                         self._remove(beneath, place, Kind.FILE)
                         self.recount()
                         continue

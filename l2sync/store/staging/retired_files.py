@@ -30,6 +30,8 @@ Stamp: TypeAlias = tuple[int, int]
 """The size and the modification time (ns) with which a file has left the tree."""
 Rescue: TypeAlias = Callable[[System, bytes, int, Stamp], None]
 """Moves a child of an open directory to a safe place. Raises OSError."""
+IsIntact: TypeAlias = Callable[[bytes, bytes, int], bool]
+"""Whether a path has had the content of an open directory's child, whose time a `touch` of all may have changed."""
 
 HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)")
 """The name of a rescued file's directory in the quarantine, with its stamp."""
@@ -87,6 +89,11 @@ def stamp_of(status: os.stat_result) -> Stamp:
 
 def retired_name(device: int, inode: int, stamp: Stamp, unique: bytes = b"0") -> bytes:
     return b"retired-%d-%d-%d-%d-%b" % (device, inode, *stamp, unique)
+
+
+def retired_inode(child: bytes) -> int:
+    """The inode in a `retired_name`. The file has another if an archive was unpacked over it."""
+    return int(child.split(b"-")[2])
 
 
 def is_mounted(child: bytes, directory: int) -> bool:

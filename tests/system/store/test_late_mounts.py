@@ -168,3 +168,26 @@ def test_a_version_that_was_touched_after_its_check_stays_one(pair):
     os.utime(b.root / kept.place.decode())
     b.reopen()
     assert notices(b) == [] and len(b.store.history.versions()) == 1
+
+
+@pytest.mark.parametrize("command", ["find . -exec touch -d @5 {} +", "tar cf ../tar . && tar xf ../tar"])
+def test_a_command_over_the_whole_root_is_no_write_through_a_mount(pair, command):
+    a, b = pair
+    (a.root / "file").unlink()
+    b.mirror(a)
+    count = len(b.store.history.versions())
+    for one in command, "find . -exec touch {} +":
+        subprocess.run(one, shell=True, cwd=b.root, check=True)
+        assert notices(b) == [] and len(b.store.history.versions()) == count
+    assert not [*b.root.glob(".l2sync/retired/*"), *b.root.glob(".l2sync/aside/*")]
+
+
+def test_kept_files_are_searched_for_if_the_index_knows_of_no_check(pair, tmp_path):
+    a, b = pair
+    (a.root / "file").unlink()
+    with mounted_during_commit(a, b, tmp_path / "point") as inside:
+        b.store.index.set_meta("versions_settled", "")
+        b.reopen()
+        notices(b)
+        inside.write_text("of the container")
+    assert_rescued(b)
