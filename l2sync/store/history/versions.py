@@ -135,7 +135,7 @@ class Versions:
     @contextlib.contextmanager
     def keeping_anyway(self, beneath: Beneath, targets: Iterable[Target] | None = None) -> Iterator[Keeping]:
         """As `keeping`, but also if no versions are kept: a restore must not lose the user's own file."""
-        if not self._settled_ns:
+        if not self._settled_ns and targets is not None:  # recovery runs before the index's format is known
             self._note_settled()
         with Directories(beneath) as directories:
             builder = RecordBuilder(beneath, self._index, former_access(self._index, targets))
