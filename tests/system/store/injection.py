@@ -193,11 +193,14 @@ class Trial(NamedTuple):
 
 def trial(act: Callable[[], bool], trace: Path, injection: str | None = None) -> Trial:
     """Run ``act`` in a child under strace, which writes its calls to a file, with an injection."""
-    go = mmap.mmap(-1, 1)
+    go = mmap.mmap(-1, 2)
     trace.write_text("")
     child = os.fork()
     if child == 0:
         _serve(go, act)
+    end = time.monotonic() + _LIMIT_S
+    while not go[1] and time.monotonic() < end:  # else strace could count the calls of the child's fork handlers
+        time.sleep(0.001)
     words = ["strace", "-qq", "-o", str(trace), "-e", f"trace={CALLS},{_PROBE}", "-p", str(child)]
     tracer = subprocess.Popen([*words, *(["-e", f"inject={injection}"] if injection else [])])
     try:
@@ -229,6 +232,7 @@ def _serve(go: mmap.mmap, act: Callable[[], bool]) -> None:
     code = 70
     gc.disable()  # what it closes, and when, is not the act's
     try:
+        go[1] = 1
         while not go[0]:
             os.getppid()
             time.sleep(0.001)
