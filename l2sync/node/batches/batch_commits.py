@@ -120,9 +120,10 @@ class BatchCommits:
             entries = self.opening_gate.admit(batch, without_early_old_names(batch, entries), now)
             if withheld:  # this batch may have ended the check
                 release_orphans(shared, entries, (), now)
-            entries = PackedEntries.of(entries) + make_way(self.ctx, shared, entries, now)
+            rule = merge_rule(shared, self.ctx.day(now))
+            entries = PackedEntries.of(entries) + make_way(self.ctx, shared, entries, rule.one, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
-            rule, is_current = merge_rule(shared, self.ctx.day(now)), shared.tree.changes == changes
+            is_current = shared.tree.changes == changes
             rule = rule._replace(blind=blind_replacements(self.ctx, shared, entries))
             plan = make_plan(shared.tree, entries, shared.receives_only, rule, compared if is_current else None)
             batch.put_off.update(dict.fromkeys(sorted(plan.postponed), CATCHING_UP))  # so that the origin's flush waits

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 import msgspec
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import ROOT, Entry, Kind, Observation, Target, TreePath, ancestors
+from l2sync.modtree import ROOT, Entry, Kind, Observation, Resolution, Target, TreePath, ancestors, as_written
 from l2sync.modtree.merge import has_replaced, merge
 from l2sync.node.api import Answer, Commit, Persist, Request, SetAside, UndoRequest
 from l2sync.node.base.component import Component
@@ -17,11 +17,14 @@ from l2sync.node.tree.deletion_guard import undone, unversioned
 from l2sync.node.tree.local_only import Standing
 from l2sync.node.tree.shared_tree import SharedTree
 
+_Merge = Callable[[Entry | None, Entry], Resolution]
 
-def make_way(ctx: Context, shared: SharedTree, entries: Sequence[Entry], now: int) -> list[Entry]:
+
+def make_way(ctx: Context, shared: SharedTree, entries: Sequence[Entry], rule: _Merge, now: int) -> list[Entry]:
     """Move local changes out of the way of entries that are about to be committed (decision 62).
 
     Returns further entries to commit: directories of the other nodes that were deleted here and are needed again.
+    ``rule``: how the entries will be merged.
     """
     if not (known := shared.local_only.known):
         return []
@@ -33,7 +36,7 @@ def make_way(ctx: Context, shared: SharedTree, entries: Sequence[Entry], now: in
                 continue  # it stays missing, so it needs no directory either
             going.add(entry.path)
             _note_overtaken(shared, entry.path, standing)
-        for above in ancestors(entry.path) if not entry.deleted else ():
+        for above in ancestors(entry.path) if _needs_parent(shared.tree.get(entry.path), entry, rule) else ():
             if above in known and known[above].kind is not Kind.DIR:
                 going.add(above)
                 old = shared.tree.get(above)
@@ -47,6 +50,14 @@ def make_way(ctx: Context, shared: SharedTree, entries: Sequence[Entry], now: in
     )
     let_go(ctx, shared, going, {entry.path for entry in entries if entry.kind is Kind.DIR}, now)
     return list(needed.values())
+
+
+def _needs_parent(mine: Entry | None, theirs: Entry, rule: _Merge) -> bool:
+    """Whether their entry puts something on the disk. A write that loses to our deletion only extends its vector."""
+    if theirs.deleted or mine is None or not mine.deleted or not mine.version.dots:
+        return not theirs.deleted
+    winner, copies = rule(mine, as_written(theirs))
+    return not winner.deleted or bool(copies)
 
 
 def _note_overtaken(shared: SharedTree, path: TreePath, standing: Standing) -> None:
