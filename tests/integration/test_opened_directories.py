@@ -87,8 +87,10 @@ def test_forget_frees_a_new_link_also_if_the_opener_is_no_longer_missed(three):
     assert wait(lambda: c.ask("forget", "web0").returncode == 0)
     assert c.end() == 0
     (b.tree / "closed/new").symlink_to("page")
-    b.start()
     c.start()
+    assert wait(lambda: "web0 is not away" in c.ask("forget", "web0").stderr)
+    assert c.ask("forget", "web0").returncode == 1
+    b.start()
     c.ask_until(["web0 may have removed this link"], "status")
     assert c.ask("forget", "web0").returncode == 0
     assert wait(lambda: (c.tree / "closed/new").is_symlink() and mode(b.tree / "closed") == 0o755)

@@ -105,6 +105,8 @@ class Context:
     """The features that this node announces. Tests set fewer before the start, to stand for an older agent."""
     departed: set[str] = field(default_factory=set)
     """The known nodes that a user has had forgotten, and that have not been online since. It is not saved."""
+    awaited: set[str] = field(default_factory=set)
+    """The nodes for which a symbolic link has waited here since the start (decision 135)."""
     _acquainted: bool = False
     by_tag: dict[int, SharedTree] = field(default_factory=dict)
 

@@ -116,8 +116,9 @@ def awaited_hosts(ctx: Context, shared: SharedTree, openers: Set[int]) -> list[s
     return sorted(ctx.may_return().union(unheard, (peer.name for peer, _ in ctx.left_out(shared))))
 
 
-def wait_reason(hosts: Sequence[str]) -> str:
-    """Why a symbolic link waits for the `awaited_hosts`, and the remedy."""
+def note_wait(ctx: Context, hosts: Sequence[str]) -> str:
+    """Record that a symbolic link waits for the `awaited_hosts`. Returns the reason, with the remedy."""
+    ctx.awaited.update(hosts)
     return f"{' or '.join(hosts)} may have removed this link while it was private; bring back, forget or ban that host"
 
 

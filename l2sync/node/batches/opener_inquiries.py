@@ -19,7 +19,7 @@ from l2sync.node.api import BatchKey
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import awaited_hosts, is_other_content, opened_here, possible_openers, sessions_of, wait_reason
+from .closed_ancestors import awaited_hosts, is_other_content, note_wait, opened_here, possible_openers, sessions_of
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
 from .pointer_filter import CATCHING_UP
@@ -118,7 +118,7 @@ class OpenerInquiries:
         for path in sorted(files - left_out) if inquiry.awaited else ():
             if doubt.files[path].kind is Kind.LINK:
                 left_out.add(path)
-                batch.put_off[path] = wait_reason(inquiry.awaited)
+                batch.put_off[path] = note_wait(self.ctx, inquiry.awaited)
                 batch.shared.path_failures.cannot_apply(path, batch.put_off[path], b"", now)
         batch.shared.caught_up.skip(sorted(left_out), now)
         unconfirmed = set(files) if is_one_away else doubt.unopened

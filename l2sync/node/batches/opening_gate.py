@@ -21,7 +21,7 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import as_directory, awaited_hosts, is_other_content, possible_openers, sessions_of, wait_reason
+from .closed_ancestors import as_directory, awaited_hosts, is_other_content, note_wait, possible_openers, sessions_of
 from .entry_filter import without_held_paths
 from .incoming_batch import IncomingBatch
 from .merge_plan import MergePlan, is_news, make_plan
@@ -216,7 +216,7 @@ class OpeningGate(Component):
         blockers |= waiting
         for path in sorted(check.deferred.keys() & blockers.keys()) if now - check.began >= _REPORT_AFTER else ():
             reason = f"it is not opened to more users until {display_path(blockers[path])} is in sync"
-            reason += f": {wait_reason(awaited)}" if path in waiting else ""
+            reason += f": {note_wait(self.ctx, awaited)}" if path in waiting else ""
             shared.path_failures.cannot_apply(path, reason, b"", now)
 
     def next_deadline(self) -> int | None:
