@@ -11,7 +11,7 @@ from l2sync.modtree import TreePath
 from l2sync.modtree.exclude_rules import ExcludeRules
 
 from . import judges
-from .disk import View, ancestors, is_stashed
+from .disk import State, View, ancestors, is_stashed
 from .host import Host
 from .operations import act_at_once
 from .record import Act, Change, changes
@@ -24,15 +24,20 @@ def _excluded_on(host: Host) -> Callable[[str], bool]:
     return lambda path: rules(TreePath(os.fsencode(path)))
 
 
+def _is_restricted(before: State | None, after: State) -> bool:
+    """Whether the only change is that the group or others have lost mode bits."""
+    return before is not None and after == before._replace(mode=before.mode & (after.mode | ~0o077))
+
+
 class Parts(judges.Judge):
-    """No agent writes content to a path that its host excludes."""
+    """No agent writes content to a path that its host excludes. It may take mode bits away (decision 157)."""
 
     name = "parts"
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         is_excluded = _excluded_on(host)
-        for path, _, after in changes:
-            if after is not None and not is_stashed(path):
+        for path, before, after in changes:
+            if after is not None and not is_stashed(path) and not _is_restricted(before, after):
                 self.check(not is_excluded(path), f"{host.name} has written {path}, which it excludes")
 
 
