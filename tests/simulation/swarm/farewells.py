@@ -61,6 +61,8 @@ class Farewells:
             theirs, live = other.store.index.get(path), other.store.volume.live
             if theirs is not None and (mine is None or not mine.version.covers(theirs.version)):
                 return False
+            if mine is None and any(path in batch.entries for batch in other.store.staged.values()):
+                return False  # without an entry the deleter makes no tombstone, so this version will arrive
             if other.receives:
                 if _has_news_below(other, host, path):
                     return False
