@@ -20,7 +20,7 @@ from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import PRIVATE, InvalidPath, Kind, TreePath, name, parent, tree_path
+from l2sync.modtree import PRIVATE, Entry, InvalidPath, Kind, TreePath, name, parent, tree_path
 from l2sync.store.fs.bind_mounts import BindMount, bind_mounts, command_of
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
@@ -121,17 +121,20 @@ class MountedFiles:
                     rows.setdefault(key, []).append(row)
             return rows
 
-        def is_intact(key: bytes | int, child: bytes, directory: int) -> bool:
-            entries = (row.entry() for row in by_path_and_inode().get(key, ()))
-            reads = ((one, read_again(child, directory, one, beneath.home.xattrs, wait=False)) for one in entries)
-            return any(read is not None and read.chunks == one.chunks for one, read in reads)
+        def is_intact(key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool:
+            status = stat_beneath(directory, child)
+            entry = _own_entry(by_path_and_inode().get(key, []), stamp, status.st_ino)
+            if entry is None or entry.size != status.st_size:
+                return False
+            read = read_again(child, directory, entry, beneath.home.xattrs, wait=False)
+            return read is not None and read.chunks == entry.chunks
 
         paths = versions.settle(beneath, mounts := MountSnapshot(), is_intact)
         rescued = list[bytes]()
 
         def rescue(system: System, child: bytes, directory: int, stamp: Stamp) -> None:
             inode, current = retired_inode(child), stamp_of(stat_beneath(directory, child))
-            if current != stamp and is_intact(inode, child, directory):
+            if current != stamp and is_intact(inode, child, directory, stamp):
                 stamp = current  # so `check` removes it, unless it is mounted
             found = (row.entry().path for row in reversed(by_path_and_inode().get(inode, ())))
             path = paths.get(inode) or next(found, b"inode-%d" % inode)
@@ -273,6 +276,14 @@ class MountedFiles:
         """``inode``: of the held file. A mount of a name that a local user has removed shows no holder."""
         replaced = (one for one in self._mounted.values() if one.is_replaced)
         return any(one.holder == holder or (inode is not None and one.inode == inode) for one in replaced)
+
+
+def _own_entry(rows: list[Row], stamp: Stamp, inode: int) -> Entry | None:
+    """The entry of an old file, among rows that are oldest first. `tar` changes its inode, and `touch` its stamp."""
+    entries = [row.entry() for row in rows]
+    by_inode = [one for one, row in zip(entries, rows, strict=True) if signed_inode(row.signature) == inode]
+    by_stamp = [one for one in (*entries, *by_inode) if (one.size, one.mtime_ns) == stamp]
+    return next(reversed(by_stamp or by_inode), None)
 
 
 class _Held(NamedTuple):

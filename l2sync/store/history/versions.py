@@ -85,6 +85,8 @@ _COPY = b"kept"
 _KEPT = (Kind.FILE, Kind.LINK)
 _SETTLED = "versions_settled"
 """The index's key of a time (ns since 1970). Files that were kept before it need no more search for mounts."""
+_TRACKED = "versions_tracked"
+"""The key of the time at which a commit first found no `_SETTLED`. Older files may have been touched long ago."""
 
 
 class Versions:
@@ -105,8 +107,9 @@ class Versions:
         self.evictions = Evictions(index)
         self._known: Retention | None = None
         self._is_counted = False
-        self._settled_ns = int(saved) if (saved := index.meta(_SETTLED) or "").isdecimal() else 0
-        self._was_settled = bool(self._settled_ns)
+        self._was_settled = bool(index.meta(_SETTLED))
+        saved = index.meta(_SETTLED if self._was_settled else _TRACKED) or ""
+        self._settled_ns = int(saved) if saved.isdecimal() else 0
         self._unsettled: dict[TreePath, Stamp] = {}
         """The kept files that a bind mount may still write to, by place."""
 
@@ -136,7 +139,7 @@ class Versions:
     def keeping_anyway(self, beneath: Beneath, targets: Iterable[Target] | None = None) -> Iterator[Keeping]:
         """As `keeping`, but also if no versions are kept: a restore must not lose the user's own file."""
         if not self._settled_ns and targets is not None:  # recovery runs before the index's format is known
-            self._note_settled()
+            self._save_time(_TRACKED)
         with Directories(beneath) as directories:
             builder = RecordBuilder(beneath, self._index, former_access(self._index, targets))
             yield Keeping(self, beneath, directories, builder)
@@ -176,22 +179,23 @@ class Versions:
                     if not mounts.is_final(place, fd, stamp):
                         if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp:
                             continue
-                        if is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd):
-                            self._unsettled[place] = stamp_of(status)
+                        if not is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, stamp):
+                            written[status.st_ino] = path
+                            self._remove(beneath, place, Kind.FILE)
+                            self.recount()
                             continue
-                        written[status.st_ino] = path
-                        self._remove(beneath, place, Kind.FILE)
-                        self.recount()
-                        continue
+                        self._unsettled[place] = stamp_of(status)
+                        if not mounts.is_final(place, fd, stamp_of(status)):
+                            continue
                 del self._unsettled[place]
         if had_any and not self._unsettled:
-            self._note_settled()
+            self._save_time(_SETTLED)
         return written
 
-    def _note_settled(self) -> None:
+    def _save_time(self, key: str) -> None:
         self._settled_ns = time.time_ns()
         with contextlib.suppress(sqlite3.OperationalError):  # a full disk; the next start then checks more files
-            self._index.set_meta(_SETTLED, str(self._settled_ns))
+            self._index.set_meta(key, str(self._settled_ns))
 
     def _remove(self, beneath: Beneath, place: TreePath, kind: Kind) -> None:
         with contextlib.suppress(OSError), Directories(beneath) as directories:

@@ -30,8 +30,8 @@ Stamp: TypeAlias = tuple[int, int]
 """The size and the modification time (ns) with which a file has left the tree."""
 Rescue: TypeAlias = Callable[[System, bytes, int, Stamp], None]
 """Moves a child of an open directory to a safe place. Raises OSError."""
-IsIntact: TypeAlias = Callable[[bytes, bytes, int], bool]
-"""Whether a path has had the content of an open directory's child, whose time a `touch` of all may have changed."""
+IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool]
+"""Whether an open directory's child has the content that it had at a path, with a stamp: it was merely touched."""
 
 HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)")
 """The name of a rescued file's directory in the quarantine, with its stamp."""

@@ -182,12 +182,42 @@ def test_a_command_over_the_whole_root_is_no_write_through_a_mount(pair, command
     assert not [*b.root.glob(".l2sync/retired/*"), *b.root.glob(".l2sync/aside/*")]
 
 
-def test_kept_files_are_searched_for_if_the_index_knows_of_no_check(pair, tmp_path):
+@pytest.mark.parametrize("then", ["nothing", "commit and restart"])
+def test_kept_files_are_searched_for_if_the_index_knows_of_no_check(pair, tmp_path, then):
     a, b = pair
     (a.root / "file").unlink()
     with mounted_during_commit(a, b, tmp_path / "point") as inside:
-        b.store.index.set_meta("versions_settled", "")
+        for key in "versions_settled", "versions_tracked":
+            b.store.index.set_meta(key, "")
         b.reopen()
         notices(b)
+        if then != "nothing":
+            (a.root / "a").write_text("second")
+            b.mirror(a)
+            b.reopen()
+            notices(b)
         inside.write_text("of the container")
     assert_rescued(b)
+
+
+def test_a_write_of_an_earlier_versions_content_is_no_touch(pair, tmp_path):
+    a, b = pair
+    (a.root / "file").write_text("other file")
+    b.mirror(a)
+    (a.root / "file").write_text("third")
+    with mounted_during_commit(a, b, tmp_path / "point") as inside:
+        notices(b)
+        inside.write_text("first file")
+    ((fault, _),) = notices(b)
+    assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "first file"
+
+
+def test_one_check_settles_a_touched_version(pair):
+    a, b = pair
+    (a.root / "file").unlink()
+    b.mirror(a)
+    count = len(b.store.history.versions())
+    subprocess.run("find . -exec touch -d tomorrow {} +", shell=True, cwd=b.root, check=True)
+    notices(b)
+    b.reopen()
+    assert notices(b) == [] and len(b.store.history.versions()) == count
