@@ -112,6 +112,8 @@ class Versions:
         self._settled_ns = int(saved) if saved.isdecimal() else 0
         self._unsettled: dict[TreePath, Stamp] = {}
         """The kept files that a bind mount may still write to, by place."""
+        self._first_stamps: dict[TreePath, Stamp] = {}
+        """Of those that were touched: the stamps with which they left the tree."""
 
     @property
     def has_unsettled(self) -> bool:
@@ -179,7 +181,8 @@ class Versions:
                     if not mounts.is_final(place, fd, stamp):
                         if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp:
                             continue
-                        if not is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, stamp):
+                        first = self._first_stamps.setdefault(place, stamp)
+                        if not is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, first):
                             written[status.st_ino] = path
                             self._remove(beneath, place, Kind.FILE)
                             self.recount()
@@ -188,6 +191,7 @@ class Versions:
                         if not mounts.is_final(place, fd, stamp_of(status)):
                             continue
                 del self._unsettled[place]
+        self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
         if had_any and not self._unsettled:
             self._save_time(_SETTLED)
         return written

@@ -217,7 +217,28 @@ def test_one_check_settles_a_touched_version(pair):
     (a.root / "file").unlink()
     b.mirror(a)
     count = len(b.store.history.versions())
-    subprocess.run("find . -exec touch -d tomorrow {} +", shell=True, cwd=b.root, check=True)
+    time.sleep(0.03)  # the kernel stamps files with a coarse clock
+    subprocess.run("find . -exec touch {} +", shell=True, cwd=b.root, check=True)
     notices(b)
     b.reopen()
     assert notices(b) == [] and len(b.store.history.versions()) == count
+
+
+@pytest.mark.parametrize("then", ["touch", "write"])
+def test_a_touch_that_gives_two_versions_one_stamp_does_not_confuse_them(pair, tmp_path, then):
+    a, b = pair
+    (a.root / "file").write_text("other file")
+    with mounted_during_commit(a, b, tmp_path / "point") as inside:
+        subprocess.run("find . -exec touch -d @5 {} +", shell=True, cwd=b.root, check=True)
+        a.mirror(b)
+        notices(b)
+        (a.root / "file").write_text("third file")
+        assert not b.mirror(a).failed
+        count = len(b.store.history.versions())
+        os.utime(inside) if then == "touch" else inside.write_text("other file")
+    if then == "touch":
+        notices(b)
+        assert len(b.store.history.versions()) == count
+    else:
+        ((fault, _),) = notices(b)
+        assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "other file"
