@@ -24,11 +24,6 @@ def _excluded_on(host: Host) -> Callable[[str], bool]:
     return lambda path: rules(TreePath(os.fsencode(path)))
 
 
-def _is_restricted(before: State | None, after: State) -> bool:
-    """Whether the only change is that the group or others have lost mode bits."""
-    return before is not None and after == before._replace(mode=before.mode & (after.mode | ~0o077))
-
-
 class Parts(judges.Judge):
     """No agent writes content to a path that its host excludes. It may take mode bits away (decision 157)."""
 
@@ -37,8 +32,15 @@ class Parts(judges.Judge):
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         is_excluded = _excluded_on(host)
         for path, before, after in changes:
-            if after is not None and not is_stashed(path) and not _is_restricted(before, after):
+            if after is not None and not is_stashed(path) and not self._is_restricted(path, before, after):
                 self.check(not is_excluded(path), f"{host.name} has written {path}, which it excludes")
+
+    def _is_restricted(self, path: str, before: State | None, after: State) -> bool:
+        """Whether only the group or others have lost mode bits, below a directory whose attributes have differed."""
+        if before is None or after != before._replace(mode=before.mode & (after.mode | ~0o077)):
+            return False
+        above = (self.record.by_path.get(one, ()) for one in ("", *ancestors(path)))
+        return any(len({state for act in acts for state in (act.before, act.after) if state}) > 1 for acts in above)
 
 
 class PartialWorld(World):

@@ -237,15 +237,18 @@ def _outlived(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
     return both and any(_saw(one, stands) and _rank(one) < _rank(wanted) for one in latest)
 
 
-def _inherited_a_lead(stands: Entry, wanted: Entry, latest: list[Entry], written: list[Entry]) -> bool:
+def _inherited_a_lead(world: World, stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
     """Whether a directory outranks the wanted one with the generation of a version that it beats regardless of that.
 
-    That version may have been replaced on another node.
+    A replaced version counts only if the directory has met it before the wanted one.
     """
     own = next((one for one in latest if one.dot == stands.dot and one.kind is wanted.kind is Kind.DIR), None)
     if own is None or own is wanted:
         return False
-    beaten = (one for one in written if one.kind is not Kind.DIR or (one.found and not own.found))
+    log = world.ledger.version_log
+    before = [one for one in log.indexed[own.path] if one.dot == own.dot and not _saw(one, wanted)]
+    met = [one for one in log.surviving(own.path) if any(_saw(merged, one) for merged in before)]
+    beaten = (one for one in (*latest, *met) if one.kind is not Kind.DIR or (one.found and not own.found))
     merged = (own.version.join(one.version) for one in beaten)
     return any(_rank(msgspec.structs.replace(own, version=version)) > _rank(wanted) for version in merged)
 
@@ -354,7 +357,7 @@ def _as_the_rules_say(world: World) -> None:
             continue  # it had lost to what stands, or to what was replaced by what lost to what stands
         if stands is not None and (_outlived(stands, wanted, latest) or _all_lost(world, stands, latest, written)):
             continue
-        if stands is not None and _inherited_a_lead(stands, wanted, latest, list(written.values())):
+        if stands is not None and _inherited_a_lead(world, stands, wanted, latest):
             continue
         if stands is not None and _was_restricted(world, stands):
             wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~0o077)
