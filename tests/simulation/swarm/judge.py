@@ -12,6 +12,7 @@ from blake3 import blake3
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, as_written, name, parent
 from l2sync.modtree.merge import is_conflict_copy
 from l2sync.modtree.replicas import lineage
+from l2sync.modtree.rights_version import unseen_marks
 from l2sync.node.batches.closed_ancestors import is_marked
 
 from .busy import no_batch_given_up
@@ -299,6 +300,14 @@ def _was_restricted(world: World, file: Entry) -> bool:
     )
 
 
+def _beat_a_restricted_file(world: World, stands: Entry, wanted: Entry) -> bool:
+    """Whether a file is as private as a restricted loser that had a change of rights which its author missed."""
+    losers = (one for one in world.ledger.version_log.indexed[stands.path] if _saw(stands, one))
+    return not stands.mode & 0o077 and any(
+        _was_restricted(world, one) and any(unseen_marks(one, wanted)) for one in losers
+    )
+
+
 def _deniable(wanted: Entry, written: list[Entry]) -> int:
     """The mode bits that a file may lose: those that a member's version lacks, in a conflict that its author missed."""
     kinds = (Kind.FILE, Kind.TOMBSTONE) if wanted.kind is Kind.FILE else ()
@@ -359,7 +368,7 @@ def _as_the_rules_say(world: World) -> None:
             continue
         if stands is not None and _inherited_a_lead(world, stands, wanted, latest):
             continue
-        if stands is not None and _was_restricted(world, stands):
+        if stands is not None and (_was_restricted(world, stands) or _beat_a_restricted_file(world, stands, wanted)):
             wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~0o077)
         if stands is not None and stands.mode != wanted.mode:
             denied = _deniable(wanted, list(written.values())) & ~stands.mode
