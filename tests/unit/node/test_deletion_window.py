@@ -315,7 +315,7 @@ def test_a_version_whose_deletion_gave_way_to_a_change_is_deleted_with_the_other
     tree.wait(S + GRACE)
     path, shared = tree.old[0], tree.shared
     old, theirs = shared.tree.get(path), to_entry(Observation(path=path, kind=Kind.FILE), None, 2, 1, "b")
-    assert old is not None and make_way(cast(Any, tree.ctx), shared, [theirs], tree.now) == []
+    assert old is not None and make_way(cast(Any, tree.ctx), shared, [theirs], merge, tree.now) == []
     shared.adopt([(theirs, shared.tree.get(path))], tree.now)
     assert shared.tree.get(path) == theirs, "nobody hears of a held deletion"
     if approved:
@@ -338,7 +338,7 @@ def test_a_deleted_version_that_has_come_back_goes_only_if_its_deletion_was_mean
     assert old is not None
     # Another node has deleted the file without knowing this version, which then came back there.
     again = msgspec.structs.replace(old, version=old.version.advance(2, 1))
-    make_way(cast(Any, tree.ctx), shared, [msgspec.structs.replace(again, mode=0o600)], tree.now)
+    make_way(cast(Any, tree.ctx), shared, [msgspec.structs.replace(again, mode=0o600)], merge, tree.now)
     shared.adopt([(again, shared.tree.get(path))], tree.now)
     if approved:
         tree.pending_deletions.let_go(shared, tree.now, "approved", approved=True)
@@ -358,7 +358,7 @@ def test_no_kill_leaves_a_file_as_deleted_whose_deletion_gave_way() -> None:
     tree.wait(S + GRACE)
     changed, shared = tree.old[:40], tree.shared
     theirs = [to_entry(Observation(path=path, kind=Kind.FILE), None, 2, 1, "b") for path in changed]
-    make_way(cast(Any, tree.ctx), shared, theirs, tree.now)
+    make_way(cast(Any, tree.ctx), shared, theirs, merge, tree.now)
     shared.adopt([(one, shared.tree.get(one.path)) for one in theirs], tree.now)
 
     def write(effect: object) -> None:
@@ -385,7 +385,7 @@ def test_a_deletion_whose_removal_met_another_commit_is_made_again() -> None:
     assert old is not None
     # Given that the deleted version has come back, and the disk is to remove it
     again = msgspec.structs.replace(old, version=old.version.advance(2, 1))
-    make_way(cast(Any, tree.ctx), shared, [msgspec.structs.replace(again, mode=0o600)], tree.now)
+    make_way(cast(Any, tree.ctx), shared, [msgspec.structs.replace(again, mode=0o600)], merge, tree.now)
     shared.adopt([(again, shared.tree.get(path))], tree.now)
     tree.pending_deletions.let_go(shared, tree.now, "approved", approved=True)
     # When another node's change comes first
