@@ -12,6 +12,7 @@ from functools import partial
 from l2sync.modtree import Entry, TreePath, ancestors, name
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.store.fs.chunker import Keep, May, Read, Unsettled, hash_file
+from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.stat import owner_of, same_signature
 from l2sync.store.fs.tree_root import System
 from l2sync.store.fs.xattrs import Xattrs
@@ -20,6 +21,7 @@ from l2sync.store.index.index import Index
 from . import rewrite_limit
 from .background_reads import BackgroundReads, Reading
 from .busy_files import BusyFiles
+from .dirty_pages import dirty_since, read_after_writeback
 from .scan_request import ScanRequest
 from .scan_result import Delay
 
@@ -53,8 +55,20 @@ class Hashing:
 class FileHasher:
     """Hashes the files of one scan."""
 
-    def __init__(self, index: Index, shared: Hashing, request: ScanRequest, partial_scan: bool, sends: bool) -> None:
-        """``partial_scan``: any large file may be left to another scan. ``sends``: the result goes to other nodes."""
+    def __init__(
+        self,
+        index: Index,
+        shared: Hashing,
+        request: ScanRequest,
+        partial_scan: bool,
+        sends: bool,
+        preview: bool = False,
+    ) -> None:
+        """``partial_scan``: any large file may be left to another scan. ``sends``: the result goes to other nodes.
+
+        ``preview``: no signature is stored, so none has to show later writes.
+        """
+        self._is_preview = preview
         self._index = index
         self._busy, self._background = shared.busy, shared.background
         self._request, self._partial_scan, self._sends = request, partial_scan, sends
@@ -103,6 +117,9 @@ class FileHasher:
         known = before.chunks if before else b""
         keep = self._busy.keeper(path, status, system, known, self._being_sent(path), may is May.CHANGE)
         reading: Reading = partial(_hash, name(path), status, system.xattrs, not system.fine_times, before, may, keep)
+        if not self._is_preview and (since := dirty_since(system)) is not None:
+            is_open = status.st_mtime_ns >= since and has_writer(name(path), directory)
+            reading = partial(read_after_writeback, reading, name(path), status, is_open, not system.fine_times)
         if aside:
             self._background.start(path, directory, reading)
             raise Deferred(Delay.HASHING)

@@ -28,7 +28,7 @@ class FileReader:
     """Reads files for one scan."""
 
     def __init__(self, beneath: Beneath, index: Index, hasher: FileHasher | None = None) -> None:
-        self._hasher = hasher or FileHasher(index, Hashing(), _AT_ONCE, partial_scan=False, sends=False)
+        self._hasher = hasher or FileHasher(index, Hashing(), _AT_ONCE, partial_scan=False, sends=False, preview=True)
         self._beneath = beneath
         self._index = index
         self._spaces = InodeSpaces(beneath)

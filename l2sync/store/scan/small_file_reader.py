@@ -21,6 +21,7 @@ from l2sync.store.fs.writers import current_test
 from l2sync.store.index.index import Row
 
 from .conclusions import Conclusions
+from .dirty_pages import dirty_since
 from .hard_links import Sighting
 from .scan_options import ScanOptions
 
@@ -91,4 +92,5 @@ class SmallFileReader:
         system, open_files = self._beneath.home, self._options.open_files
         young = _NEVER if system.fine_times else start_of_tick()
         recent = time.time_ns() - open_files.limit_ns if open_files is not None and open_files.limit_ns else _NEVER
+        recent = min(recent, dirty_since(system) or _NEVER)
         return young, max(recent, 0), current_test().exact, b"" if system.xattrs.keeps(_LABEL) else _LABEL
