@@ -8,6 +8,8 @@ import msgspec
 
 from l2sync.base.decoders import json_decoder
 
+from .quorum import SettingInfo
+
 PREFIX = "l2sync/output/"
 
 
@@ -20,6 +22,11 @@ class LogTransfer(msgspec.Struct, frozen=True):
 
 
 decode_transfer: Callable[[bytes], LogTransfer] = json_decoder(LogTransfer)
+
+
+def redacted(setting: SettingInfo) -> SettingInfo:
+    """A setting as its readers may see it. A workload's output takes more rights than reading settings does."""
+    return SettingInfo(setting.name, b"", setting.version) if setting.name.startswith(PREFIX) else setting
 
 
 def objection_to(value: bytes) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from l2sync.schema.workload_logs import PREFIX
 from l2sync.schema.workloads import DECLARED
 from tests.rig.agents import Agent, Cluster, wait
 from tests.rig.quorum.faults import found_quorum, run
@@ -22,6 +24,22 @@ GROUP = "daemon"
 # The capability lets it read this checkout, wherever that is.
 UNPRIVILEGED = ["setpriv", "--reuid=5", f"--regid={GROUP}", "--clear-groups"]
 UNPRIVILEGED += ["--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"]
+READER = """
+import http.client, json, socket, sys
+from l2sync.process.rights import Rights, restrict
+path, name, rights = sys.argv[1:]
+restrict(Rights[rights])
+with socket.socket(socket.AF_UNIX) as agent:
+    agent.connect(path)
+    replies = agent.makefile()
+    for query in {"request": "settings"}, {"request": "get_setting", "name": name}:
+        agent.sendall(json.dumps(query).encode() + b"\\n")
+        print(replies.readline().strip())
+for place in "settings", f"setting?name={name}":
+    gate = http.client.HTTPConnection("127.0.0.1", 10000)
+    gate.request("GET", f"/l2sync/v1/{place}")
+    print(gate.getresponse().read().decode().strip())
+"""
 
 
 @pytest.fixture
@@ -85,3 +103,14 @@ def test_a_workload_has_the_rights_that_it_was_granted(hosts: list[Agent], place
     refused = run(second, "workload", "add", "typo", "--tree", "wwww", "--no-wait", "--", "true")
     assert refused.returncode == 1 and "no host has a tree wwww" in refused.stderr
     assert wait(lambda: "l2sync/output/" not in run(second, "setting", "list").stdout)
+
+
+def test_fetched_output_is_hidden_from_readers_of_settings(hosts: list[Agent]) -> None:
+    first, name = hosts[0], f"{PREFIX}1"
+    value = json.dumps({"workload": "shop", "host": "absent", "output": "c2VjcmV0"})
+    assert run(first, "setting", "set", name, value).returncode == 0
+    for rights, expected in ("READ", [False] * 4), ("OPERATE", [True, True, False, False]):
+        command = [sys.executable, "-c", READER, str(first.socket), name, rights]
+        replies = first.host.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
+        assert all(name in reply for reply in replies), replies
+        assert ["c2VjcmV0" in one or base64.b64encode(value.encode()).decode() in one for one in replies] == expected

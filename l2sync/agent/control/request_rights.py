@@ -6,8 +6,10 @@ import msgspec
 from msgspec.structs import replace
 
 from l2sync.process.rights import Rights
+from l2sync.schema.quorum import GetSettingQuery, SettingInfo, SettingsInfo, SettingsQuery
 from l2sync.schema.requests import Query, Reply, failure, success
 from l2sync.schema.status import Status
+from l2sync.schema.workload_logs import redacted
 
 _ALLOWED = {
     Rights.BASIC: "status flush",
@@ -36,3 +38,15 @@ def status_for(reply: Reply, rights: Rights) -> Reply:
         return reply
     status = msgspec.json.decode(reply.data, type=Status)
     return success(replace(status, trees=tuple(replace(tree, pending_files=()) for tree in status.trees)))
+
+
+def settings_for(query: Query, reply: Reply, rights: Rights) -> Reply:
+    """A reply without the workloads' output that passes through settings, unless these rights may fetch that."""
+    if rights >= Rights.OPERATE or not reply.ok:
+        return reply
+    if isinstance(query, GetSettingQuery):
+        return success(redacted(msgspec.json.decode(reply.data, type=SettingInfo)))
+    if isinstance(query, SettingsQuery):
+        found = msgspec.json.decode(reply.data, type=SettingsInfo)
+        return success(replace(found, settings=tuple(map(redacted, found.settings))))
+    return reply

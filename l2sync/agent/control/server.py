@@ -48,7 +48,7 @@ from l2sync.schema.requests import (
 )
 
 from .path_names import Refusal
-from .request_rights import rights_refusal, status_for
+from .request_rights import rights_refusal, settings_for, status_for
 from .service import ControlService
 
 _LONG_LINES = 2
@@ -338,7 +338,9 @@ class _Conversation:
             return failure("refused", "only root can tell what the hooks do")
         with trio.CancelScope() as self._busy:
             try:
-                return await (self._reload() if isinstance(query, ReloadQuery) else self._work(query))
+                if isinstance(query, ReloadQuery):
+                    return await self._reload()
+                return settings_for(query, await self._work(query), self._rights)
             except Refusal as refusal:
                 return failure(refusal.code, str(refusal))
             except Exception as error:

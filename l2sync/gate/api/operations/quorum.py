@@ -28,6 +28,7 @@ from l2sync.schema.quorum import (
     SettingsQuery,
 )
 from l2sync.schema.shown import ShownSetting, shown_setting
+from l2sync.schema.workload_logs import redacted
 
 from .cluster import OfNode
 from .places import Base64
@@ -149,7 +150,7 @@ class Quorum:
     async def settings(self, given: Prefix) -> ShownSettings:
         """List the settings on which all hosts agree."""
         found = await self._agent.ask(SettingsQuery(given.prefix), SettingsInfo)
-        return ShownSettings(tuple(map(shown_setting, found.settings)), found.revision)
+        return ShownSettings(tuple(shown_setting(redacted(one)) for one in found.settings), found.revision)
 
     @operation("GET", "/settings/changed", Role.READ)
     async def changed(self, given: Awaited) -> Revision:
@@ -163,7 +164,7 @@ class Quorum:
         found = await self._agent.ask(GetSettingQuery(given.name), SettingInfo)
         if not found.version:
             raise Refused(404, "no_setting", f"there is no setting {given.name}")
-        return shown_setting(found)
+        return shown_setting(redacted(found))
 
     @operation("POST", "/setting", Role.ADMIN)
     async def set(self, given: ToSet) -> ShownSetting:
