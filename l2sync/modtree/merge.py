@@ -12,7 +12,7 @@ from blake3 import blake3
 
 from .entry import MOVED, Entry, Kind, owner_xattrs
 from .generations import generation
-from .narrowing import narrowed
+from .narrowing import narrowed, narrowed_copy
 from .opened_directory import as_marked
 from .paths import MAX_NAME, TreePath, child_path, name, parent
 from .rights_version import has_former_owner, in_next_owner_generation
@@ -106,7 +106,7 @@ def resolve(siblings: Iterable[Entry]) -> Resolution:
         if loser.deleted and loser is not winner:
             vector = vector.join(VersionVector((_grave(loser.dot),)))
         if loser is not winner and _worth_keeping(loser, winner) and not any(_seen(loser, v) for v in versions):
-            copy = copy_of(loser)
+            copy = narrowed_copy(copy_of(loser), loser, winner)
             copies.setdefault(copy.path, copy)
     if fresh and winner is not fresh[0]:  # the result has to supersede the winner that agents of 0.2.0 choose
         vector = in_next_owner_generation(vector)

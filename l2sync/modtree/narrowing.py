@@ -1,4 +1,4 @@
-"""Keeps the winner of a conflict from undoing a concurrent narrowing of a file's rights (decision 158). Pure.
+"""Keeps a conflict's winner and copies from undoing a concurrent narrowing of a file's rights (decision 158). Pure.
 
 The narrowed winner keeps its dot, and its vector gets a mark. So it supersedes what agents of 0.2.0 make of the same
 versions. A narrowing sets no mode bit, and copies owners only from a later rights version, so repeated merges end.
@@ -15,7 +15,7 @@ from .acl import ACCESS_ACL, Permissions, intersection
 from .entry import OWNER_NAMES, Entry, had_other_acl
 from .opened_directory import NOT_OWNER, is_marked
 from .replicas import lineage
-from .rights_version import CAPABILITY, is_rival, rights, unseen_marks, with_narrowing
+from .rights_version import CAPABILITY, has_narrowing, is_rival, rights, unseen_marks, with_narrowing
 from .version import VersionVector
 
 _ALL_READ = 0o444
@@ -36,6 +36,18 @@ def narrowed(winner: Entry, versions: Iterable[Entry], vector: VersionVector) ->
         elif not any(own) and _may_be_unmarked_change(loser, winner):
             file = _within(file, loser, is_stale=False)
     return replace(file, version=vector if rights(file) == rights(winner) else with_narrowing(vector, file))
+
+
+def narrowed_copy(copy: Entry, loser: Entry, winner: Entry) -> Entry:
+    """The loser's conflict copy, without the rights that a concurrent change of the winner denies.
+
+    Nodes may copy one loser before and after a narrowing. The marks make their copies merge to the narrowest.
+    """
+    is_limited = not loser.found and is_rival(winner, loser) and any(unseen_marks(winner, loser))
+    file = _within(copy, winner, is_stale=False) if is_limited else copy
+    if rights(file) == rights(copy) and not has_narrowing(loser.version):
+        return copy
+    return replace(file, version=with_narrowing(copy.version, file))
 
 
 def _may_be_unmarked_change(loser: Entry, winner: Entry) -> bool:

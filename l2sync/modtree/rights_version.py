@@ -72,6 +72,11 @@ def with_narrowing(version: VersionVector, file: Entry) -> VersionVector:
     return _incremented(version, _mark(rights(file), _NARROWINGS))
 
 
+def has_narrowing(version: VersionVector) -> bool:
+    """Whether a vector has the mark of any merge's narrowing."""
+    return any(replica in _NARROWINGS for replica, _ in version.dots)
+
+
 def in_next_owner_generation(version: VersionVector) -> VersionVector:
     return _incremented(version, _OWNER_GENERATION)
 

@@ -114,3 +114,17 @@ def test_a_chown_counts_if_it_is_scanned_with_an_edit(world):
     world.start(world.hosts[1])
     world.converge()
     assert {(one.read_bytes(), one.stat().st_uid) for one in pages} == {(b"root's", 0)}
+
+
+def test_a_conflict_copy_is_no_more_open_than_the_file_has_become(world):
+    pages = [one / "page" for one in world.closed]
+    world.away(1)
+    pages[0].chmod(0o600)
+    os.utime(pages[0], (LATER, LATER))
+    world.scan(0)
+    world.converge()
+    pages[1].write_bytes(b"secret")
+    world.start(world.hosts[1])
+    world.converge()
+    copies = [copy for one in world.closed for copy in one.glob("page.conflict-*")]
+    assert [(one.read_bytes(), mode(one)) for one in copies] == [(b"secret", 0o600)] * len(pages)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from l2sync.modtree import Entry, Kind, Observation, VersionVector, merge, to_entry, tree_path
 from l2sync.modtree.acl import ACCESS_ACL, GROUP, GROUP_OBJ, acl_entries
 from l2sync.modtree.acl import USER as NAMED_USER
-from l2sync.modtree.merge import supersedes
+from l2sync.modtree.merge import cleared, copy_of, is_copy, supersedes
 from l2sync.modtree.opened_directory import owner_only
 from l2sync.modtree.repeats import as_repeat
 from l2sync.modtree.rights_version import CAPABILITY, with_reissued_change, with_rights_version
@@ -94,7 +94,7 @@ def test_nothing_that_a_former_owner_does_gives_him_the_file_back():
         his = written(2, mode, USER, over=his, size=size, mtime_ns=size)
         earlier_release = replace(his, version=his.version.join(result.version))
         result, (copy,) = merge(result, his)
-        assert (result.look(), copy.look()) == (taken.look(), his.look())
+        assert (result.look(), copy.look()) == (taken.look(), replace(his, mode=0o600).look())
         assert supersedes(result, earlier_release)
     assert merged(result, written(1, 0o600, USER, over=taken)).uid == USER
 
@@ -208,3 +208,34 @@ def test_the_result_supersedes_that_of_an_earlier_release():
 def test_a_user_who_has_seen_the_result_can_widen_it():
     result = merged(written(1, 0o600), written(3))
     assert merged(merged(result, written(2)), written(3, over=result)).mode == 0o644
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "mode"),
+    [
+        ((0o644, 0, 0), (0o600, 0, 0), 0o600),
+        ((0o4755, 0, 0), (0o755, 0, 0), 0o755),
+        ((0o640, 0, USER), (0o640, 0, WEB), 0o600),
+        ((0o600, 0, 0), (0o644, 0, 0), 0o600),
+    ],
+)
+def test_a_conflict_copy_loses_the_rights_that_the_winner_has_revoked(before, after, mode):
+    base = written(8, *before)
+    loser, winner = written(1, *before, over=base, size=1), written(2, *after, over=base, size=2)
+    (copy,) = merge(loser, winner).copies
+    assert is_copy(copy) and (copy.mode, copy.uid, copy.gid) == (mode, *before[1:])
+    assert merged(copy, copy_of(loser)) == copy  # an earlier release makes that
+    assert merged(copy, cleared(copy_of(loser))).deleted
+
+
+def test_a_copy_keeps_the_rights_that_only_its_writer_has_given():
+    base = written(8, 0o600)
+    (copy,) = merge(written(1, 0o644, over=base, size=1), written(2, 0o600, over=base, size=2)).copies
+    assert copy.mode == 0o644
+
+
+def test_copies_that_nodes_make_in_any_order_end_with_the_narrowest_rights():
+    loser, earlier, winner = written(2, size=1), written(1, 0o640), written(3, 0o604, size=2)
+    copies = [merge(one, other).copies[0] for one in (loser, merged(loser, earlier)) for other in (winner, written(3))]
+    assert {reduce(merged, order).mode for order in permutations(copies)} == {0o600}
+    assert merged(copies[1], copies[3]).mode == 0o640
