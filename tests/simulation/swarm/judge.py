@@ -10,7 +10,7 @@ import msgspec
 from blake3 import blake3
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, as_written, name, parent
-from l2sync.modtree.merge import is_conflict_copy
+from l2sync.modtree.merge import is_conflict_copy, is_copy
 from l2sync.modtree.replicas import lineage
 from l2sync.modtree.rights_version import unseen_marks
 from l2sync.node.batches.closed_ancestors import is_marked
@@ -317,6 +317,16 @@ def _deniable(wanted: Entry, written: list[Entry]) -> int:
     return reduce(or_, (~one.mode & 0o7777 for one in limits), 0)
 
 
+def _deniable_in_copy(world: World, copy: TreePath) -> int:
+    """The mode bits that a conflict copy may lose: those that a member's version of its original lacks."""
+    originals = (entries for path, entries in world.ledger.versions.items() if _is_copy_of(copy, path) and path != copy)
+    return reduce(or_, (~one.mode & 0o7777 for entries in originals for one in entries if _may_narrow(one)), 0)
+
+
+def _may_narrow(version: Entry) -> bool:
+    return version.kind in (Kind.FILE, Kind.TOMBSTONE) and not version.found
+
+
 def _as_the_rules_say(world: World) -> None:
     """Of the versions as they were written, the one stands that no later one has seen; of several, the greatest."""
     final, tainted = world.hosts[0].store.index.entries, world.ledger.tainted
@@ -371,7 +381,8 @@ def _as_the_rules_say(world: World) -> None:
         if stands is not None and (_was_restricted(world, stands) or _beat_a_restricted_file(world, stands, wanted)):
             wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~0o077)
         if stands is not None and stands.mode != wanted.mode:
-            denied = _deniable(wanted, list(written.values())) & ~stands.mode
+            in_copy = _deniable_in_copy(world, path) if is_copy(wanted) else 0
+            denied = (_deniable(wanted, list(written.values())) | in_copy) & ~stands.mode
             wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~denied)
         if stands is None or stands.dot != wanted.dot or stands.look() != wanted.look():
             raise Violation(f"wrong winner: {path!r} is {_told(stands)}, the rules say {_told(wanted)}")
