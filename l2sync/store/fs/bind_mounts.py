@@ -162,7 +162,9 @@ def all_sources() -> Iterator[bytes]:
         if not (new := _processes() - listed):
             return
         listed |= new
-        for pid in sorted(new):
+        waiting = sorted(new, reverse=True)
+        while waiting:
+            pid = waiting.pop()
             try:
                 if (key := _read(path := f"/proc/{pid}/mountinfo", 32)) in namespaces:
                     continue
@@ -174,6 +176,8 @@ def all_sources() -> Iterator[bytes]:
             except OSError as error:
                 if error.errno not in _NO_TABLE:
                     raise
+                if error.errno == errno.EINVAL and pid in new:  # its first thread has ended, and others may run
+                    waiting += _threads(pid) - {pid}
 
 
 def _namespace(pid: int) -> bytes:
@@ -190,6 +194,12 @@ def _mount(pid: int, number: bytes, device: bytes, root: bytes, point: bytes) ->
 
 def _processes() -> set[int]:
     return {int(name) for name in os.listdir("/proc") if name.isdigit()}
+
+
+def _threads(pid: int) -> set[int]:
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        return set(map(int, os.listdir(f"/proc/{pid}/task")))
+    return set()
 
 
 def _read(path: str, limit: int) -> bytes:
