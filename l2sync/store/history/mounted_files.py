@@ -2,7 +2,7 @@
 
 A mount keeps its inode when the file is replaced. That inode moves to `.l2sync/aside`, so that no write through the
 mount is lost. It is removed when the mount has ended, unless it was written to. Its directory there is named after its
-size and time, so a restart forgets nothing.
+size, time and content, so a restart forgets nothing.
 """
 
 from __future__ import annotations
@@ -19,9 +19,12 @@ from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
+from blake3 import blake3
+
 from l2sync.base.display_path import display_path
 from l2sync.modtree import PRIVATE, Entry, InvalidPath, Kind, TreePath, name, parent, tree_path
 from l2sync.store.fs.bind_mounts import BindMount, bind_mounts, command_of
+from l2sync.store.fs.chunker import Unsettled, hash_file
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.holdings import read_again
@@ -34,7 +37,7 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
-from l2sync.store.staging.retired_files import HOLDER, MountSnapshot, Stamp, retired_inode, stamp_of, sweep
+from l2sync.store.staging.retired_files import HOLDER, MountSnapshot, Stamp, as_written, retired_inode, stamp_of, sweep
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
 
 from .kept import AREA as VERSIONS
@@ -121,10 +124,11 @@ class MountedFiles:
                     rows.setdefault(key, []).append(row)
             return rows
 
-        def is_intact(key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool:
+        def is_intact(key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool | None:
             status = stat_beneath(directory, child)
-            entry = _own_entry(by_path_and_inode().get(key, []), stamp, status.st_ino)
-            if entry is None or entry.size != status.st_size:
+            if (entry := _own_entry(by_path_and_inode().get(key, []), stamp, status.st_ino)) is None:
+                return None
+            if entry.size != status.st_size:
                 return False
             read = read_again(child, directory, entry, beneath.home.xattrs, wait=False)
             return read is not None and read.chunks == entry.chunks
@@ -134,12 +138,15 @@ class MountedFiles:
 
         def rescue(system: System, child: bytes, directory: int, stamp: Stamp) -> None:
             inode, current = retired_inode(child), stamp_of(stat_beneath(directory, child))
-            if current != stamp and is_intact(inode, child, directory, stamp):
+            digest = _digest(system, child, directory)  # first, so that no write falls between the two readings
+            if intact := is_intact(inode, child, directory, stamp):
                 stamp = current  # so `check` removes it, unless it is mounted
+            elif intact is not None and current == stamp:
+                stamp = as_written(stamp)
             found = (row.entry().path for row in reversed(by_path_and_inode().get(inode, ())))
             path = paths.get(inode) or next(found, b"inode-%d" % inode)
             rest = TreePath(path.removeprefix(system.top + b"/"))
-            with self._new_holder(system, rest, stamp) as fd:
+            with self._new_holder(system, rest, stamp, digest) as fd:
                 rename_beneath(child, directory, name(rest), fd, RENAME_NOREPLACE)
             rescued.append(child)
 
@@ -224,7 +231,7 @@ class MountedFiles:
     def _hold(self, beneath: Beneath, path: TreePath, child: bytes, directory: int, keep: Keep | None) -> bool:
         """Move a replaced file to the quarantine, and keep a copy as its version if that fits. Raises OSError."""
         (system, rest), status = beneath.place(path), stat_beneath(directory, child)
-        with self._new_holder(system, TreePath(rest), stamp_of(status)) as fd:
+        with self._new_holder(system, TreePath(rest), stamp_of(status), _digest(system, child, directory)) as fd:
             try:
                 rename_beneath(child, directory, name(path), fd, RENAME_NOREPLACE)
             except CrossDevice:
@@ -241,10 +248,11 @@ class MountedFiles:
                 raise
         return True
 
-    def _new_holder(self, system: System, path: TreePath, stamp: Stamp) -> contextlib.AbstractContextManager[int]:
+    def _new_holder(
+        self, system: System, path: TreePath, stamp: Stamp, digest: bytes
+    ) -> contextlib.AbstractContextManager[int]:
         """Make and open the directory for a file in the quarantine. Raises OSError."""
-        holder = b"mounted-%b-%d-%d" % (secrets.token_hex(4).encode(), *stamp)
-        place = b"/".join(filter(None, (ASIDE, holder, parent(path))))
+        place = b"/".join(filter(None, (ASIDE, _holder_name(stamp, digest), parent(path))))
         self._has_holders[system] = True
         make_directories(system, place)
         return opened(system.open(place, DIRECTORY))
@@ -266,11 +274,15 @@ class MountedFiles:
                         self._linked[inode] = TreePath(top + held.path)
                         is_synced = bool(self._names_in_tree(beneath, inode))
                 if held is not None and _is_written(held, match) and not is_synced:
-                    place = display_path(top + b"/".join((ASIDE, holder, held.path)))
-                    text = f"replaced here, but the old file was written to through a mount; merge and remove {place}"
-                    yield Notice(TreePath(top + held.path), text, True)
-                elif not (is_mounted or self._is_mounted(holder, inode) or (held is not None and held.in_use)):
+                    yield _written_notice(top, holder, held)
+                elif is_mounted or self._is_mounted(holder, inode) or (held is not None and held.in_use):
+                    continue
+                elif held is None or is_synced or _has_digest(system, held, match):
                     shutil.rmtree(os.fsdecode(holder), dir_fd=aside)
+                else:
+                    marked = _holder_name(as_written(stamp_of(held.status)))  # so that it isn't read again
+                    rename_beneath(holder, aside, marked, aside, RENAME_NOREPLACE)
+                    yield _written_notice(top, marked, held)
 
     def _is_mounted(self, holder: bytes, inode: tuple[int, int] | None = None) -> bool:
         """``inode``: of the held file. A mount of a name that a local user has removed shows no holder."""
@@ -310,6 +322,30 @@ def _held(system: System, holder: bytes) -> _Held | None:
 
 def _is_written(held: _Held | None, holder: re.Match[bytes]) -> bool:
     return held is not None and (held.status.st_size, held.status.st_mtime_ns) != (int(holder[1]), int(holder[2]))
+
+
+def _holder_name(stamp: Stamp, digest: bytes = b"") -> bytes:
+    return b"mounted-%b-%d-%d%b" % (secrets.token_hex(4).encode(), *stamp, digest and b"-" + digest)
+
+
+def _digest(system: System, child: bytes, directory: int) -> bytes:
+    """The hash of a file's content, in hexadecimal; empty if it can't be read, or changes meanwhile."""
+    with contextlib.suppress(OSError, Unsettled):
+        return blake3(hash_file(child, directory, system.xattrs, wait=False).chunks).hexdigest(16).encode()
+    return b""
+
+
+def _has_digest(system: System, held: _Held, holder: re.Match[bytes]) -> bool:
+    """Whether a held file has its former content: `cp -p` and mmap(2) can keep size and time. Raises OSError."""
+    path = TreePath(b"/".join((ASIDE, holder[0], held.path)))
+    with opened(system.open(parent(path), DIRECTORY)) as fd:
+        return not holder[3] or _digest(system, name(path), fd) == holder[3]
+
+
+def _written_notice(top: bytes, holder: bytes, held: _Held) -> Notice:
+    place = display_path(top + b"/".join((ASIDE, holder, held.path)))
+    text = f"replaced here, but the old file was written to through a mount; merge and remove {place}"
+    return Notice(TreePath(top + held.path), text, True)
 
 
 def _inode(status: os.stat_result | None) -> tuple[int, int] | None:

@@ -57,6 +57,7 @@ from l2sync.store.staging.retired_files import (
     Mounted,
     MountSnapshot,
     Stamp,
+    as_written,
     is_mounted,
     retire,
     retiring_into,
@@ -113,7 +114,7 @@ class Versions:
         self._unsettled: dict[TreePath, Stamp] = {}
         """The kept files that a bind mount may still write to, by place."""
         self._first_stamps: dict[TreePath, Stamp] = {}
-        """Of those that were touched: the stamps with which they left the tree."""
+        """Of those that were touched, mounted or open: the stamps with which they left the tree."""
 
     @property
     def has_unsettled(self) -> bool:
@@ -178,12 +179,15 @@ class Versions:
         for place, stamp in list(self._unsettled.items()):
             with contextlib.suppress(OSError):
                 with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
-                    if not mounts.is_final(place, fd, stamp):
-                        if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp:
+                    is_final = mounts.is_final(place, fd, stamp)
+                    if not is_final or place in self._first_stamps:
+                        first, status = self._first_stamps.setdefault(place, stamp), os.lstat(name(place), dir_fd=fd)
+                        if (has_stamp := stamp_of(status) == stamp) and not is_final:
                             continue
-                        first = self._first_stamps.setdefault(place, stamp)
-                        if not is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, first):
+                        intact = is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, first)
+                        if not (has_stamp if intact is None else intact):
                             written[status.st_ino] = path
+                            self._unsettled[place] = as_written(stamp) if has_stamp else stamp
                             self._remove(beneath, place, Kind.FILE)
                             self.recount()
                             continue

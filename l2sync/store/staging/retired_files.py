@@ -30,11 +30,11 @@ Stamp: TypeAlias = tuple[int, int]
 """The size and the modification time (ns) with which a file has left the tree."""
 Rescue: TypeAlias = Callable[[System, bytes, int, Stamp], None]
 """Moves a child of an open directory to a safe place. Raises OSError."""
-IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool]
-"""Whether an open directory's child has the content that it had at a path, with a stamp: it was merely touched."""
+IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool | None]
+"""Whether an open directory's child has the content that it had at a path, with a stamp; None if that is unknown."""
 
-HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)")
-"""The name of a rescued file's directory in the quarantine, with its stamp."""
+HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)(?:-([0-9a-f]{32}))?")
+"""The name of a rescued file's directory in the quarantine, with its stamp and, if it could be read, its digest."""
 _NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
 _current = ContextVar[Beneath | None]("retiring", default=None)
 
@@ -85,6 +85,11 @@ def _tail(path: bytes) -> bytes:
 
 def stamp_of(status: os.stat_result) -> Stamp:
     return status.st_size, status.st_mtime_ns
+
+
+def as_written(stamp: Stamp) -> Stamp:
+    """A stamp that marks a file as written to, although the write has kept its size and time."""
+    return stamp[0], stamp[1] - 1
 
 
 def retired_name(device: int, inode: int, stamp: Stamp, unique: bytes = b"0") -> bytes:

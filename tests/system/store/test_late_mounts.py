@@ -17,7 +17,7 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.staging.aside import carry
 from l2sync.store.staging.deferred_free import LARGE
 from l2sync.store.staging.retired_files import Mounted
-from tests.system.store.test_mounted_files import container, notices
+from tests.system.store.test_mounted_files import container, notices, write_keeping_size_and_time
 from tests.system.store.test_rename_domains import disks, site  # noqa: F401
 
 pytestmark = pytest.mark.root
@@ -242,3 +242,16 @@ def test_a_touch_that_gives_two_versions_one_stamp_does_not_confuse_them(pair, t
     else:
         ((fault, _),) = notices(b)
         assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "other file"
+
+
+@pytest.mark.parametrize("checks", [0, 1], ids=["before the first check", "after it"])
+def test_a_write_that_keeps_size_and_time_is_kept(pair, tmp_path, checks):
+    a, b = pair
+    (a.root / "file").write_text("second")
+    with mounted_during_commit(a, b, tmp_path / "point") as inside:
+        for _ in range(checks):
+            notices(b)
+        write_keeping_size_and_time(inside, "other file")
+        notices(b)
+    ((fault, _),) = notices(b)
+    assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "other file"

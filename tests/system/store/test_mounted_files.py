@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
+import sys
 import time
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,10 +13,17 @@ from pathlib import Path
 import pytest
 
 from l2sync.base.time_units import DAY
+from l2sync.store.fs.bind_mounts import all_sources
 from l2sync.store.scan import scanner
 from l2sync.store.tree_store import mount_notices, written_through_mounts
+from tests.rig.agents import wait
 
 pytestmark = pytest.mark.root
+WITHOUT_FIRST_THREAD = """
+import ctypes, os, sys, threading
+threading.Thread(target=lambda: (sys.stdin.read(), os._exit(0))).start()
+ctypes.CDLL(None).pthread_exit(None)
+"""
 
 
 @contextmanager
@@ -74,6 +83,36 @@ def test_a_write_to_the_replaced_file_is_kept_and_named_and_spoils_no_version(pa
     assert kept == ["first"] * bool(b.options.keep_versions_ns)
     place.unlink()
     assert notices(b) == [] and not any((b.root / ".l2sync/aside").iterdir())
+
+
+def write_keeping_size_and_time(file, text):
+    before = file.stat()
+    file.write_text(text)
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert file.stat().st_size == before.st_size
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_write_that_keeps_size_and_time_is_kept(pair, tmp_path, restarts):
+    a, b = pair
+    with container(b.root / "my conf/app.ini", tmp_path / "point") as inside:
+        (a.root / "my conf/app.ini").write_text("second")
+        assert not b.mirror(a).failed
+        write_keeping_size_and_time(inside, "other")
+    if restarts:
+        b.reopen()
+    for _ in range(2):
+        ((fault, _),) = notices(b)
+        assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "other"
+
+
+def test_the_mounts_of_a_process_are_read_after_its_first_thread_has_ended(tmp_path):
+    (tmp_path / "lone source").touch()
+    script = 'mount --bind "$0" "$0" && exec "$1" -c "$2"'
+    command = ["unshare", "--mount", "sh", "-c", script, tmp_path / "lone source", sys.executable, WITHOUT_FIRST_THREAD]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as process:
+        assert wait(lambda: "zombie" in Path(f"/proc/{process.pid}/status").read_text())
+        assert any(source.endswith(b"/lone source") for source in all_sources())
 
 
 def test_a_container_is_seen_that_has_the_mount_ids_of_an_earlier_one(pair, tmp_path, monkeypatch):
