@@ -27,13 +27,13 @@ _RELEASED = frozenset(
     {
         # 0.1.0: l2sync.service and the man pages
         *("170d4b021e478233", "bc5c3b83cc76d316", "baba58530191ccbf"),
-        # 528442d7: the same
+        # a build between 0.1.0 and 0.1.1: the same
         *("8cdfea78236701ce", "020bea46aea15339", "d91388b4100f7900"),
         # 0.1.1: the same; the other units; the polkit rule
         *("c92bf479460282f8", "3af68d709071d33d", "2bf0ccb022a85f1b"),
         *("af524d01ede2054d", "73ad9f7f860b6a4d", "cef9e7fd4587e332", "d2e67a6d44948a30", "b858930237fb6a87"),
         "dd24b7c0dcc5393a",
-        # e1e2a953, the last commit of 0.1.0: l2sync.service, the man pages, l2sync-gate.service
+        # a build between 0.1.1 and 0.2.0: l2sync.service, the man pages, l2sync-gate.service
         *("78c579e8bd1f437b", "01c605ae1609a0af", "2e51d2534552acd2", "90b227b012929582"),
     }
 )
