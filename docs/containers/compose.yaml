@@ -7,6 +7,8 @@ services:
     # The node has the host's name and addresses, and listens on its UDP port 5560.
     network_mode: host
     uts: host
+    # The agent has to see which files other containers have mounted, or their writes to replaced ones are lost.
+    pid: host
     read_only: true
     cap_drop: [ALL]
     cap_add: [CHOWN, DAC_OVERRIDE, FOWNER, FSETID, SETFCAP, LEASE, NET_ADMIN]

@@ -43,6 +43,8 @@ spec:
     spec:
       # The agent has the node's host name, which outlasts the pod.
       hostNetwork: true
+      # It has to see which files other pods have mounted, or their writes to replaced ones are lost.
+      hostPID: true
       dnsPolicy: ClusterFirstWithHostNet
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -44,7 +44,7 @@ class Confinement(NamedTuple):
         if not self._is_enforced():
             raise NotConfined(
                 "it can't be confined, because the agent does not restrict it. The agent must be of this release, and "
-                f"see the gate's processes (in a container, set ProtectProc=default for l2sync.service). {_UNCONFINED}"
+                f"see the gate's processes: l2sync.service must not set ProtectProc. {_UNCONFINED}"
             )
 
     def _is_enforced(self) -> bool:

@@ -102,3 +102,29 @@ def test_an_agent_that_has_no_way_to_test_warns_everywhere(cluster: Callable[[in
             assert ("CAP_SETUID" in checked.stderr) == warns, checked.stderr
         assert (sorted(b.tree.rglob("*")), b.tree.stat().st_ctime_ns) == before
         assert a.ask("status", "--check").returncode == 0
+
+
+@pytest.mark.parametrize(
+    ("namespaces", "setup", "warning"),
+    [
+        ([], 'mount --bind "$0/volume" "$1"', None),
+        (["--pid", "--fork", "--mount-proc"], 'mount -t tmpfs tmpfs "$1"', None),
+        (["--pid", "--fork", "--mount-proc"], 'mount --bind "$0/volume" "$1"', "hostPID"),
+    ],
+    ids=["host's processes", "own file system", "volume"],
+)
+def test_an_agent_that_cannot_see_all_mounts_warns(
+    cluster: Callable[[int], Cluster], namespaces: list[str], setup: str, warning: str | None
+) -> None:
+    (agent,) = cluster(1).agents
+    (agent.place / "volume").mkdir()
+    inside = ["unshare", "--mount", *namespaces, "sh", "-ec", f'{setup}; shift; exec "$@"', agent.place, agent.tree]
+    l2sync = [*inside, sys.executable, "-m", "l2sync.cli"]
+    checked = agent.host.run([*l2sync, "check", "--config", agent.config], capture_output=True, text=True, check=True)
+    assert ("its writes are lost" in checked.stderr) == bool(warning) and (warning or "") in checked.stderr
+    if warning:
+        l2sync.insert(1, "--kill-child")
+        with open(agent.place / "log", "ab") as log:
+            process = agent.host.popen([*l2sync, "run", "--config", agent.config], stdout=log, stderr=log)
+        assert wait(lambda: warning in (agent.place / "log").read_text())
+        process.kill()

@@ -21,6 +21,7 @@ from l2sync.agent.host.control_group import control_group_id
 from l2sync.agent.host.key_file import read_keys
 from l2sync.agent.host.key_steps import load_steps
 from l2sync.agent.host.machine_identity import machine_fault
+from l2sync.agent.host.mount_support import hidden_mounts
 from l2sync.agent.host.node_ids import bans_at_start
 from l2sync.agent.stored_formats import format_faults
 from l2sync.link.ethernet.interfaces import (
@@ -194,6 +195,8 @@ def _tree_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]
         yield from _owner_faults(config, key, tree)
         yield from network_faults(config, key, tree)
         yield from tree_lease_faults(config, key, tree)
+        if (hidden := hidden_mounts(path)) is not None:
+            yield Fault(config.file, key, hidden.reason, hidden.remedy, fatal=False)
 
 
 def _owner_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]:

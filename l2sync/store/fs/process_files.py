@@ -65,7 +65,7 @@ class ProcessFiles:
                 complete &= not os.path.exists(f"/proc/{pid}")  # the links of one that has just ended give EACCES
         self.unseen: str | None = None
         """Which processes the snapshot lacks; None if it has all."""
-        if os.stat("/proc/self/ns/pid").st_ino != _INITIAL_PID_NAMESPACE:
+        if not in_initial_pid_namespace():
             self.unseen = "processes outside of this PID namespace are not visible"
         if not complete:
             self.unseen = "not all processes may be inspected"
@@ -113,6 +113,11 @@ class ProcessFiles:
             self._mapped_inodes.add(int(inode))
             self._mapped_names.add(_name(path))
         return bool(maps)
+
+
+def in_initial_pid_namespace() -> bool:
+    """Whether this process is in the host's PID namespace. Raises OSError."""
+    return os.stat("/proc/self/ns/pid").st_ino == _INITIAL_PID_NAMESPACE
 
 
 def unseen_processes() -> str | None:

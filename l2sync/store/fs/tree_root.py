@@ -21,7 +21,7 @@ from .timestamp_range import TimestampRange
 from .xattrs import Xattrs
 
 _IN_PRIVATE = PRIVATE + b"/"
-_TMPFS_MAGIC = 0x01021994
+TMPFS_MAGIC = 0x01021994
 
 
 class System:
@@ -54,7 +54,7 @@ class System:
     @cached_property
     def hides_writes(self) -> bool:
         """Whether a write through a memory mapping may change no time stamp: see `mapped_writes`."""
-        return file_system_type(self.fd) in (_TMPFS_MAGIC, 0)
+        return file_system_type(self.fd) in (TMPFS_MAGIC, 0)
 
     @cached_property
     def fine_times(self) -> bool:

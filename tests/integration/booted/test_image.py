@@ -19,6 +19,7 @@ from l2sync.cli.demo.lab import Host, command_output
 from tests.rig.agents import PATIENCE_S, wait
 from tests.rig.debian_roots import cached_root, configure_sources
 from tests.rig.routed_lab import RoutedLab
+from tests.system.store.test_mounted_files import container
 
 from .debian import SUITE
 from .name_server import NAME_SERVER, name_server
@@ -65,7 +66,13 @@ class Engine:
     """Runs containers in one host's network. ``volumes``: each path, and whether it is read-only."""
 
     def __init__(
-        self, bundle: Path, host: Host, place: Path, capabilities: Sequence[str], volumes: dict[str, bool]
+        self,
+        bundle: Path,
+        host: Host,
+        place: Path,
+        capabilities: Sequence[str],
+        volumes: dict[str, bool],
+        host_pid: bool,
     ) -> None:
         self.place, self._host = place, host
         self._runc = ["runc", "--root", f"{place}/runc"]
@@ -77,6 +84,8 @@ class Engine:
         )
         (network,) = [one for one in spec["linux"]["namespaces"] if one["type"] == "network"]
         network["path"] = f"/run/netns/{host.namespace}"
+        if host_pid:
+            spec["linux"]["namespaces"] = [one for one in spec["linux"]["namespaces"] if one["type"] != "pid"]
         for path in volumes:
             (place / path[1:]).mkdir(parents=True)
         (place / "etc/resolv.conf").write_text(f"nameserver {NAME_SERVER}\nsearch svc.example.org\n")
@@ -107,7 +116,7 @@ class Engine:
         return subprocess.run(command, input="", capture_output=True, text=True, check=False).stdout
 
 
-Make = Callable[[Sequence[str], dict[str, bool]], list[Engine]]
+Make = Callable[[Sequence[str], dict[str, bool], bool], list[Engine]]
 
 
 @pytest.fixture
@@ -124,6 +133,13 @@ def start_sync_and_stop(engines: Sequence[Engine]) -> None:
     files[-1].write_bytes(content)
     os.chown(files[-1], 33, 33)
     assert wait(lambda: all(file.read_bytes() == content and file.stat().st_uid == 33 for file in files))
+    with container(files[0], engines[0].place / "point") as inside:
+        files[-1].write_bytes(b"new")
+        assert wait(lambda: files[0].read_bytes() == b"new")
+        assert wait(lambda: "restart its container" in " ".join(engines[0].status().split()))
+        inside.write_bytes(b"of another container")
+    aside = engines[0].place / "srv/www/.l2sync/aside"
+    assert {file.read_bytes() for file in aside.glob("*/data")} == {b"of another container"}
     for agent in agents:
         agent.terminate()
         assert agent.wait(PATIENCE_S) == 0
@@ -131,7 +147,9 @@ def start_sync_and_stop(engines: Sequence[Engine]) -> None:
 
 def test_the_lines_and_settings_for_compose(make_engines: Make) -> None:
     paths = [*COMPOSE["tmpfs"], *(volume.split(":")[1] for volume in COMPOSE["volumes"])]
-    first, *others = engines = make_engines(COMPOSE["cap_add"], dict.fromkeys(paths, False))
+    first, *others = engines = make_engines(
+        COMPOSE["cap_add"], dict.fromkeys(paths, False), COMPOSE.get("pid") == "host"
+    )
     commands = [part for line in lines("docs/containers.md", "Compose")[:2] for part in line.split("#")[0].split("|")]
     init, invite, join = (command.partition(" l2sync ")[2] for command in commands)
     first.run(init)
@@ -144,9 +162,9 @@ def test_the_lines_and_settings_for_compose(make_engines: Make) -> None:
 
 def test_the_settings_of_the_daemon_set(make_engines: Make) -> None:
     pod = DAEMON_SET["spec"]["template"]["spec"]
-    (container,) = pod["containers"]
-    volumes = {mount["mountPath"]: mount.get("readOnly", False) for mount in container["volumeMounts"]}
-    engines = make_engines(container["securityContext"]["capabilities"]["add"], volumes)
+    (agent,) = pod["containers"]
+    volumes = {mount["mountPath"]: mount.get("readOnly", False) for mount in agent["volumeMounts"]}
+    engines = make_engines(agent["securityContext"]["capabilities"]["add"], volumes, pod.get("hostPID", False))
     engines[0].run("keygen /tmp/cluster.key")
     files = {**CONFIG_MAP["data"], "cluster.key": (engines[0].place / "tmp/cluster.key").read_text()}
     for engine in engines:  # as the kubelet lays out a projected volume

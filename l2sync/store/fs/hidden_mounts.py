@@ -1,0 +1,45 @@
+"""Tells whether /proc may lack processes that have a tree's files mounted (decision 142)."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from .descriptor import opened
+from .libc import file_system_type
+from .mount_table import source_of
+from .process_files import in_initial_pid_namespace
+from .tree_root import TMPFS_MAGIC
+
+_DIRECTORY = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
+_EFFECT = "if one mounts a single file of the tree, its writes are lost once that file is replaced"
+
+
+class HiddenMounts(NamedTuple):
+    """Why some bind mounts can't be seen, and the remedy."""
+
+    reason: str
+    remedy: str
+
+
+def hidden_mounts(root: Path) -> HiddenMounts | None:
+    """What keeps this process from seeing the mounts of a tree's files; None if nothing is known to."""
+    if not os.path.exists("/proc/1"):
+        return HiddenMounts(f"/proc hides processes: {_EFFECT}", "remove ProtectProc from the service, or hidepid")
+    with suppress(OSError):
+        if not in_initial_pid_namespace() and _is_volume(root):
+            reason = f"the tree is a container's volume, and processes outside of that are not visible: {_EFFECT}"
+            remedy = "share the host's PID namespace (pid: host, hostPID: true), or mount only directories elsewhere"
+            return HiddenMounts(reason, remedy)
+    return None
+
+
+def _is_volume(root: Path) -> bool:
+    """Whether a directory is neither part of the root file system nor on a whole tmpfs. Raises OSError."""
+    with opened(os.open(root, _DIRECTORY)) as fd, opened(os.open("/", _DIRECTORY)) as top:
+        (device, path), (top_device, top_path) = source_of(fd), source_of(top)
+        if device == top_device and path.startswith(top_path):
+            return False
+        return file_system_type(fd) != TMPFS_MAGIC or not os.fsencode(os.path.realpath(root) + "/").endswith(path)
