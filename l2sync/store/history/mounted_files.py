@@ -277,9 +277,14 @@ class MountedFiles:
                     yield _written_notice(top, holder, held)
                 elif is_mounted or self._is_mounted(holder, inode) or (held is not None and held.in_use):
                     continue
-                elif held is None or is_synced or _has_digest(system, held, match):
+                elif (
+                    held is None
+                    or is_synced
+                    or not match[3]
+                    or (digest := _held_digest(system, holder, held)) == match[3]
+                ):
                     shutil.rmtree(os.fsdecode(holder), dir_fd=aside)
-                else:
+                elif digest:  # `cp -p` and mmap(2) can keep size and time
                     marked = _holder_name(as_written(stamp_of(held.status)))  # so that it isn't read again
                     rename_beneath(holder, aside, marked, aside, RENAME_NOREPLACE)
                     yield _written_notice(top, marked, held)
@@ -335,11 +340,11 @@ def _digest(system: System, child: bytes, directory: int) -> bytes:
     return b""
 
 
-def _has_digest(system: System, held: _Held, holder: re.Match[bytes]) -> bool:
-    """Whether a held file has its former content: `cp -p` and mmap(2) can keep size and time. Raises OSError."""
-    path = TreePath(b"/".join((ASIDE, holder[0], held.path)))
+def _held_digest(system: System, holder: bytes, held: _Held) -> bytes:
+    """The `_digest` of a file in the quarantine. Raises OSError."""
+    path = TreePath(b"/".join((ASIDE, holder, held.path)))
     with opened(system.open(parent(path), DIRECTORY)) as fd:
-        return not holder[3] or _digest(system, name(path), fd) == holder[3]
+        return _digest(system, name(path), fd)
 
 
 def _written_notice(top: bytes, holder: bytes, held: _Held) -> Notice:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import subprocess
@@ -104,6 +105,21 @@ def test_a_write_that_keeps_size_and_time_is_kept(pair, tmp_path, restarts):
     for _ in range(2):
         ((fault, _),) = notices(b)
         assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "other"
+
+
+def test_a_read_error_is_no_write(pair, tmp_path, monkeypatch):
+    a, b = pair
+
+    def fail(*_):
+        raise OSError(errno.EIO, "injected")
+
+    with container(b.root / "my conf/app.ini", tmp_path / "point"):
+        (a.root / "my conf/app.ini").write_text("second")
+        b.mirror(a)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "pread", fail)
+        assert notices(b) == [] and any((b.root / ".l2sync/aside").iterdir())
+    assert notices(b) == [] and not any((b.root / ".l2sync/aside").iterdir())
 
 
 def test_the_mounts_of_a_process_are_read_after_its_first_thread_has_ended(tmp_path):
