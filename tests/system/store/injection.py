@@ -56,10 +56,15 @@ class Thing(NamedTuple):
 Tree = dict[str, Thing]
 
 
+def _raise(error: OSError) -> None:
+    """Else os.walk skips a directory at which an injected error hits the judge, and the files in it seem lost."""
+    raise error
+
+
 def look(root: Path) -> Tree:
     """All of a tree, but for what is ours in it and directories' times (they may change with their children)."""
     found: Tree = {}
-    for place, folders, files in os.walk(root):
+    for place, folders, files in os.walk(root, onerror=_raise):
         if place == str(root):
             folders[:] = [one for one in folders if one != ".l2sync"]
         for one in [*folders, *files]:
