@@ -37,7 +37,15 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
-from l2sync.store.staging.retired_files import HOLDER, MountSnapshot, Stamp, as_written, retired_inode, stamp_of, sweep
+from l2sync.store.staging.retired_files import (
+    HOLDER,
+    MountSnapshot,
+    Stamp,
+    outdated_stamp,
+    retired_inode,
+    stamp_of,
+    sweep,
+)
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
 
 from .kept import AREA as VERSIONS
@@ -142,7 +150,7 @@ class MountedFiles:
             if intact := is_intact(inode, child, directory, stamp):
                 stamp = current  # so `check` removes it, unless it is mounted
             elif intact is not None and current == stamp:
-                stamp = as_written(stamp)
+                stamp = outdated_stamp(stamp)
             found = (row.entry().path for row in reversed(by_path_and_inode().get(inode, ())))
             path = paths.get(inode) or next(found, b"inode-%d" % inode)
             rest = TreePath(path.removeprefix(system.top + b"/"))
@@ -285,7 +293,7 @@ class MountedFiles:
                 ):
                     shutil.rmtree(os.fsdecode(holder), dir_fd=aside)
                 elif digest:  # `cp -p` and mmap(2) can keep size and time
-                    marked = _holder_name(as_written(stamp_of(held.status)))  # so that it isn't read again
+                    marked = _holder_name(outdated_stamp(stamp_of(held.status)))  # so that it isn't read again
                     rename_beneath(holder, aside, marked, aside, RENAME_NOREPLACE)
                     yield _written_notice(top, marked, held)
 

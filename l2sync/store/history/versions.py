@@ -57,8 +57,8 @@ from l2sync.store.staging.retired_files import (
     Mounted,
     MountSnapshot,
     Stamp,
-    as_written,
     is_mounted,
+    outdated_stamp,
     retire,
     retiring_into,
     stamp_of,
@@ -187,7 +187,7 @@ class Versions:
                         intact = is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, first)
                         if not (has_stamp if intact is None else intact):
                             written[status.st_ino] = path
-                            self._unsettled[place] = as_written(stamp) if has_stamp else stamp
+                            self._unsettled[place] = outdated_stamp(stamp) if has_stamp else stamp
                             self._remove(beneath, place, Kind.FILE)
                             self.recount()
                             continue

@@ -87,7 +87,7 @@ def stamp_of(status: os.stat_result) -> Stamp:
     return status.st_size, status.st_mtime_ns
 
 
-def as_written(stamp: Stamp) -> Stamp:
+def outdated_stamp(stamp: Stamp) -> Stamp:
     """A stamp that marks a file as written to, although the write has kept its size and time."""
     return stamp[0], stamp[1] - 1
 
