@@ -127,4 +127,5 @@ def test_an_agent_that_cannot_see_all_mounts_warns(
         with open(agent.place / "log", "ab") as log:
             process = agent.host.popen([*l2sync, "run", "--config", agent.config], stdout=log, stderr=log)
         assert wait(lambda: warning in (agent.place / "log").read_text())
+        assert warning in agent.ask("status").stdout
         process.kill()

@@ -21,7 +21,7 @@ from l2sync.base.wakeups import Wake
 from l2sync.modtree import Entry, TreePath
 from l2sync.node.api.events import SpaceFreed
 from l2sync.store import Debouncer, Paused, Touched, Watcher
-from l2sync.store.fs.hidden_mounts import HiddenMounts, hidden_mounts
+from l2sync.store.fs.hidden_mounts import hidden_mounts
 from l2sync.store.fs.writers import LeaseWarning
 from l2sync.store.tree_store import (
     has_room_again,
@@ -94,8 +94,8 @@ class TreeWatch:
         self._opened = trio.Event()
         self._warned = False
         self._lease_warning: LeaseWarning | None = None
-        self._hidden_mounts: HiddenMounts | None = None
-        self._has_checked_proc = False
+        self._hidden_mounts: list[str] | None = None
+        """A sentence, if some mounts can't be seen; None before the first check."""
         self._logged_faults: set[str] = set()
         self._ear = trio.CancelScope()
         self._behind = False
@@ -124,8 +124,9 @@ class TreeWatch:
 
     @property
     def advice(self) -> list[str]:
-        """Sentences on versions that were evicted, and on files that are bind-mounted."""
-        return [*retention_warnings(self.tree_executor.store), *self._of_mounts(faults=False)]
+        """Sentences on versions that were evicted, and on files that are, or may be, bind-mounted."""
+        mounts = [*self._of_mounts(faults=False), *(self._hidden_mounts or ())]
+        return [*retention_warnings(self.tree_executor.store), *mounts]
 
     def _of_mounts(self, faults: bool) -> list[str]:
         texts = [str(one) for one in mount_notices(self.tree_executor.store) if one.is_fault is faults]
@@ -393,8 +394,7 @@ class TreeWatch:
 
     def _log_mount_faults(self) -> None:
         faults = {str(one) for one in mount_notices(self.tree_executor.store) if one.is_fault}
-        if (hidden := self._hidden_mounts) is not None:
-            faults.add(f"{hidden.reason}; {hidden.remedy}")
+        faults.update(self._hidden_mounts or ())
         for text in sorted(faults - self._logged_faults):
             self._log.warning("mounted_file", reason=text)
         self._logged_faults = faults
@@ -411,8 +411,9 @@ class TreeWatch:
                 self.tree_executor.forget({})
             except Paused as error:
                 reason = reason_of(error)
-        if reason is None and not self._has_checked_proc:
-            self._hidden_mounts, self._has_checked_proc = hidden_mounts(store.guard.root), True
+        if reason is None and self._hidden_mounts is None:
+            hidden = hidden_mounts(store.guard.root)
+            self._hidden_mounts = [] if hidden is None else [f"{hidden.reason}; {hidden.remedy}"]
         watcher = self.watcher
         rescan = reason is None and (
             store.remounted() or store.accounts_added() or (watcher is not None and has_lost_root(watcher))
