@@ -5,6 +5,7 @@ with the marker `sampled`, only the first case is quick. With `sampled(system=N)
 and the others are deep. Without `--tier`, pytest runs whatever it is given.
 """
 
+import fcntl
 import os
 import shutil
 from collections import Counter
@@ -79,6 +80,22 @@ def pytest_collection_modifyitems(config, items):
             # Tests of one module share agents, and the booted ones share their machines.
             shared = _BOOTED if item.path.is_relative_to(_BOOTED) else item.path
             item.add_marker(pytest.mark.xdist_group(shared.relative_to(TESTS).as_posix()))
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)  # around pytest-timeout, so that the wait doesn't count
+def pytest_runtest_protocol(item):
+    """In the system tier, a test with the marker `alone` waits for those of the other workers, and they for it."""
+    if item.config.getoption("--tier") != "system" or "PYTEST_XDIST_WORKER" not in os.environ:
+        return (yield)
+    shared = Path(item.config.option.basetemp).parent
+    with open(shared / "running.lock", "a") as running:
+        with open(shared / "waiting.lock", "a") as waiting:  # flock(2) alone would starve the exclusive lock
+            fcntl.flock(waiting, fcntl.LOCK_EX)
+            fcntl.flock(running, fcntl.LOCK_EX if item.get_closest_marker("alone") else fcntl.LOCK_SH)
+        try:
+            return (yield)
+        finally:
+            fcntl.flock(running, fcntl.LOCK_UN)  # a forked child may outlive the test
 
 
 @pytest.hookimpl(wrapper=True)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.rig.failover.kills import site
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.alone]
 
 
 def test_a_log_and_a_database_go_on_elsewhere_when_their_host_is_killed(place: Path) -> None:
