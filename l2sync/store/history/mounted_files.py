@@ -37,10 +37,12 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
+from l2sync.store.staging.references import References
 from l2sync.store.staging.retired_files import (
     HOLDER,
     MountSnapshot,
     Stamp,
+    candidate,
     outdated_stamp,
     retired_inode,
     stamp_of,
@@ -149,8 +151,8 @@ class MountedFiles:
             digest = _digest(system, child, directory)  # first, so that no write falls between the two readings
             if intact := is_intact(inode, child, directory, stamp):
                 stamp = current  # so `check` removes it, unless it is mounted
-            elif intact is not None and current == stamp:
-                stamp = outdated_stamp(stamp)
+            elif intact is not None or current != stamp:
+                stamp = outdated_stamp(stamp)  # the writer may yet restore the time
             found = (row.entry().path for row in reversed(by_path_and_inode().get(inode, ())))
             path = paths.get(inode) or next(found, b"inode-%d" % inode)
             rest = TreePath(path.removeprefix(system.top + b"/"))
@@ -159,8 +161,11 @@ class MountedFiles:
             rescued.append(child)
 
         sweep(beneath, mounts, rescue)
-        if not versions.has_unsettled:
-            former.clear()
+        with contextlib.suppress(OSError):
+            for system in beneath.systems:
+                mounts.references(system).forget_released()
+            if not versions.has_unsettled and not any(mounts.references(one).pinned_places for one in beneath.systems):
+                former.clear()
         del former[:-_MAX_FORMER]
         if rescued:
             self._refresh(beneath, fully=True)
@@ -283,7 +288,11 @@ class MountedFiles:
                         is_synced = bool(self._names_in_tree(beneath, inode))
                 if held is not None and _is_written(held, match) and not is_synced:
                     yield _written_notice(top, holder, held)
-                elif is_mounted or self._is_mounted(holder, inode) or (held is not None and held.in_use):
+                elif (
+                    is_mounted
+                    or self._is_mounted(holder, inode)
+                    or (held is not None and (held.in_use or _is_referenced(mounts.references(system), holder, held)))
+                ):
                     continue
                 elif (
                     held is None
@@ -331,6 +340,12 @@ def _held(system: System, holder: bytes) -> _Held | None:
             status = stat_beneath(fd, children[0])
             if len(children) > 1 or not stat.S_ISDIR(status.st_mode):
                 return _Held(b"/".join(names), status, is_open or len(children) > 1)
+
+
+def _is_referenced(references: References, holder: bytes, held: _Held) -> bool:
+    """Whether a mount that no table shows may still write to a file in the quarantine. Raises OSError."""
+    one = candidate(TreePath(b"/".join((ASIDE, holder, held.path))), held.status)
+    return references.is_pinned(held.status) or not list(references.unreferenced([one]))
 
 
 def _is_written(held: _Held | None, holder: re.Match[bytes]) -> bool:

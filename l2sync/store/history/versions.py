@@ -52,11 +52,13 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
+from l2sync.store.staging.references import Candidate, References
 from l2sync.store.staging.retired_files import (
     IsIntact,
     Mounted,
     MountSnapshot,
     Stamp,
+    candidate,
     is_mounted,
     outdated_stamp,
     retire,
@@ -85,7 +87,7 @@ _COPY = b"kept"
 """Name of an unfinished copy in the staging area."""
 _KEPT = (Kind.FILE, Kind.LINK)
 _SETTLED = "versions_settled"
-"""The index's key of a time (ns since 1970). Files that were kept before it need no more search for mounts."""
+"""The index's key of a time (ns since 1970). Files that were kept before it are final, unless a probe names them."""
 _TRACKED = "versions_tracked"
 """The key of the time at which a commit first found no `_SETTLED`. Older files may have been touched long ago."""
 
@@ -160,45 +162,72 @@ class Versions:
 
     def _retention(self, beneath: Beneath) -> Retention:
         if self._known is None:
-            self._known = Retention(_count(beneath))
+            probed = None
             if not self._is_counted:
-                since = self._settled_ns or time.time_ns()
-                found = {
-                    one.place: _former_stamp(beneath, one) if one.kept_ns >= since else (one.size, one.mtime_ns)
-                    for one in self._known
-                    if one.kind is Kind.FILE and (one.kept_ns >= since or not self._was_settled)
-                }
+                with contextlib.suppress(OSError):  # before the count: a crash may have left a version in its probe
+                    probed = References(beneath.home).places
+            self._known = Retention(_count(beneath))
+            if probed is not None:
+                since, found = self._settled_ns or time.time_ns(), dict[TreePath, Stamp]()
+                for one in self._known:
+                    if one.kind is Kind.FILE and (one.kept_ns >= since or one.place in probed):
+                        found[one.place] = _former_stamp(beneath, one)
+                    elif one.kind is Kind.FILE and not self._was_settled:
+                        found[one.place] = one.size, one.mtime_ns
                 self._unsettled, self._is_counted = found | self._unsettled, True
         return self._known
 
     def settle(self, beneath: Beneath, mounts: MountSnapshot, is_intact: IsIntact) -> dict[int, TreePath]:
         """Retire the kept files that were written to. Returns their paths, by inode. Never raises OSError."""
         if not self._is_counted:
+            self.recount()
             self._retention(beneath)
-        written, had_any = dict[int, TreePath](), bool(self._unsettled)
-        for place, stamp in list(self._unsettled.items()):
-            with contextlib.suppress(OSError):
-                with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
-                    is_final = mounts.is_final(place, fd, stamp)
-                    if not is_final or place in self._first_stamps:
-                        first, status = self._first_stamps.setdefault(place, stamp), os.lstat(name(place), dir_fd=fd)
-                        if (has_stamp := stamp_of(status) == stamp) and not is_final:
-                            continue
-                        intact = is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, first)
-                        if not (has_stamp if intact is None else intact):
-                            written[status.st_ino] = path
-                            self._unsettled[place] = outdated_stamp(stamp) if has_stamp else stamp
-                            self._remove(beneath, place, Kind.FILE)
-                            self.recount()
-                            continue
-                        self._unsettled[place] = stamp_of(status)
-                        if not mounts.is_final(place, fd, stamp_of(status)):
-                            continue
+        written, final = dict[int, TreePath](), list[Candidate]()
+        references = mounts.references(beneath.home)
+        with contextlib.suppress(OSError):
+            had_new = not self._unsettled.keys() <= references.pinned_places
+            for place in [place for place in self._unsettled if place not in references.postponed]:
+                with contextlib.suppress(OSError):
+                    if (status := self._check(beneath, place, mounts, is_intact, written)) is not None:
+                        final.append(candidate(place, status))
+            for place, _ in references.unreferenced(final):
                 del self._unsettled[place]
+            if had_new and self._is_counted and self._unsettled.keys() <= references.pinned_places:
+                self._save_time(_SETTLED)
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
-        if had_any and not self._unsettled:
-            self._save_time(_SETTLED)
         return written
+
+    def _check(
+        self,
+        beneath: Beneath,
+        place: TreePath,
+        mounts: MountSnapshot,
+        is_intact: IsIntact,
+        written: dict[int, TreePath],
+    ) -> os.stat_result | None:
+        """Retire an unsettled file if it was written to. Returns its status if it is final. Raises OSError."""
+        stamp, references = self._unsettled[place], mounts.references(beneath.home)
+        with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
+            is_pinned = references.is_pinned(status := os.lstat(name(place), dir_fd=fd))
+            if is_pinned and stamp_of(status) == stamp:
+                return None
+            is_final = not is_pinned and mounts.is_final(place, fd, stamp)
+            if is_final and place not in self._first_stamps and not references.was_changed(status):
+                return status
+            first, status = self._first_stamps.setdefault(place, stamp), os.lstat(name(place), dir_fd=fd)
+            if (has_stamp := stamp_of(status) == stamp) and not is_final:
+                return None
+            intact = is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, first)
+            if not (has_stamp if intact is None else intact):
+                written[status.st_ino] = path
+                self._unsettled[place] = outdated_stamp(stamp) if has_stamp else stamp
+                self._remove(beneath, place, Kind.FILE)
+                self.recount()
+                return None
+            self._unsettled[place] = stamp_of(status)
+            return status if not is_pinned and mounts.is_final(place, fd, stamp_of(status)) else None
+        del self._unsettled[place]
+        return None
 
     def _save_time(self, key: str) -> None:
         self._settled_ns = time.time_ns()

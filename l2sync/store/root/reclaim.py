@@ -15,12 +15,12 @@ from l2sync.store.fs.file_handle import seize
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, open_beneath, rename_beneath
 from l2sync.store.fs.tree_root import System
 from l2sync.store.fs.xattrs import remove_default_acl
-from l2sync.store.private_area import AREAS, COPIES
+from l2sync.store.private_area import AREAS, COPIES, RETIRED
 
 from .marker import MARK, replace_file
 
 _FILES = b"id", b"written", b"former"
-_DEEP = b"versions", COPIES
+_DEEP = b"versions", COPIES, RETIRED
 """The areas whose directories are used again. The others get a new one each time."""
 _MAX_BYTES = 4096
 _UNFINISHED = 0o740

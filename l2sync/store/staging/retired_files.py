@@ -1,7 +1,8 @@
 """Delays the removal of files that have left the tree until no bind mount can write to them (decision 142).
 
 Nobody can mount such a file any more, and a mount's source follows renames. So one later reading of the mount tables
-settles all of them. They wait in `.l2sync/retired`, named after inode, size and time, so a restart forgets nothing.
+shows all of their mounts that are in any, and `references` finds the others. The files wait in `.l2sync/retired`, named
+after inode, size and time, so a restart forgets nothing.
 """
 
 from __future__ import annotations
@@ -12,11 +13,12 @@ import os
 import re
 import secrets
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
-from functools import cached_property
-from typing import TypeAlias
+from functools import cache, cached_property
+from typing import NamedTuple, TypeAlias
 
+from l2sync.modtree import TreePath, name, parent
 from l2sync.store.fs.bind_mounts import all_sources
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.in_use import InUse, check_moved_unused
@@ -26,17 +28,28 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.fs.writers import current_test
 from l2sync.store.private_area import RETIRED, RETIRED_AREA
 
+from .references import Candidate, LinkRemover, References
+
 Stamp: TypeAlias = tuple[int, int]
 """The size and the modification time (ns) with which a file has left the tree."""
 Rescue: TypeAlias = Callable[[System, bytes, int, Stamp], None]
 """Moves a child of an open directory to a safe place. Raises OSError."""
+Remove: TypeAlias = Callable[[bytes, int], None]
+"""Disposes of a child of an open directory for good. Raises OSError."""
 IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool | None]
 """Whether an open directory's child has the content that it had at a path, with a stamp; None if that is unknown."""
 
 HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)(?:-([0-9a-f]{32}))?")
 """The name of a rescued file's directory in the quarantine, with its stamp and, if it could be read, its digest."""
 _NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
-_current = ContextVar[Beneath | None]("retiring", default=None)
+
+
+class _Retiring(NamedTuple):
+    beneath: Beneath
+    link_remover: Callable[[System], LinkRemover]
+
+
+_current = ContextVar[_Retiring | None]("retiring", default=None)
 
 
 class Mounted(OSError):
@@ -49,6 +62,10 @@ class Mounted(OSError):
 
 class MountSnapshot:
     """All mounts, read at the first question. It holds for files that had left the tree by then."""
+
+    def __init__(self) -> None:
+        self.references: Callable[[System], References] = cache(References)
+        """The mounts of a file system that no table shows, and all other references."""
 
     @cached_property
     def _keys(self) -> set[bytes | tuple[int, int]]:
@@ -67,7 +84,7 @@ class MountSnapshot:
         return _tail(place) in self._keys or (status.st_dev, status.st_ino) in self._keys
 
     def is_final(self, place: bytes, directory: int, stamp: Stamp) -> bool:
-        """Whether a file in an open private directory is unchanged, and nobody can change it. Raises OSError."""
+        """Whether an open private directory's child is unchanged, has no writer, and is in no table. Raises OSError."""
         child = os.path.basename(place)
         if self.has(place, status := os.lstat(child, dir_fd=directory)):
             return False
@@ -101,6 +118,12 @@ def retired_inode(child: bytes) -> int:
     return int(child.split(b"-")[2])
 
 
+def candidate(place: TreePath, status: os.stat_result) -> Candidate:
+    """A file for a probe. If a power failure costs it its place, only a retired one may be dropped."""
+    stamp = stamp_of(status) if parent(place) == RETIRED_AREA else outdated_stamp(stamp_of(status))
+    return Candidate(place, status, retired_name(status.st_dev, status.st_ino, stamp, secrets.token_hex(4).encode()))
+
+
 def is_mounted(child: bytes, directory: int) -> bool:
     """Whether an open directory's child is or holds a mounted file. Slow: it reads all tables. Raises OSError."""
     status = os.lstat(child, dir_fd=directory)
@@ -110,11 +133,6 @@ def is_mounted(child: bytes, directory: int) -> bool:
     return stat.S_ISREG(status.st_mode) and MountSnapshot().has(_place(child, directory), status)
 
 
-def is_final(child: bytes, directory: int, stamp: Stamp) -> bool:
-    """`MountSnapshot.is_final` for a single file. Slow: it reads all tables. Raises OSError."""
-    return MountSnapshot().is_final(_place(child, directory), directory, stamp)
-
-
 def _place(child: bytes, directory: int) -> bytes:
     return os.readlink(b"/proc/self/fd/%d" % directory) + b"/" + child
 
@@ -122,38 +140,62 @@ def _place(child: bytes, directory: int) -> bytes:
 @contextlib.contextmanager
 def retiring_into(beneath: Beneath) -> Iterator[None]:
     """Within the block, `retire` uses this tree's private directories."""
-    token = _current.set(beneath)
+    token = _current.set(_Retiring(beneath, cache(LinkRemover)))
     try:
         yield
     finally:
         _current.reset(token)
 
 
-def retire(child: bytes, directory: int, stamp: Stamp) -> None:
-    """Use this instead of unlink(2) for what has been in the tree. Raises Mounted, OSError; then it is still there."""
-    status, beneath = os.lstat(child, dir_fd=directory), _current.get()
-    if stat.S_ISREG(status.st_mode):
-        for system in () if beneath is None else beneath.systems:
-            with contextlib.suppress(OSError):  # another rename domain, or no space for the name
-                _move(system, child, directory, status, stamp)
-                return
-        if is_mounted(child, directory) if status.st_nlink > 1 else not is_final(child, directory, stamp):
-            raise Mounted
+def _unlink(child: bytes, directory: int) -> None:
     os.unlink(child, dir_fd=directory)
 
 
-def _move(system: System, child: bytes, directory: int, status: os.stat_result, stamp: Stamp) -> None:
-    place = RETIRED + b"/" + retired_name(status.st_dev, status.st_ino, stamp, secrets.token_hex(4).encode())
+def retire(child: bytes, directory: int, stamp: Stamp, at_once: Remove | None = None) -> None:
+    """Use this instead of unlink(2) for what has been in the tree. Raises Mounted, OSError; then it is still there.
+
+    ``at_once``: gets the file now if it is final. Slow: that reads all tables.
+    """
+    status, current = os.lstat(child, dir_fd=directory), _current.get()
+    if stat.S_ISREG(status.st_mode):
+        if current is not None and _move(current, child, directory, status, stamp, at_once):
+            return
+        if status.st_nlink > 1:
+            if is_mounted(child, directory):
+                raise Mounted
+        elif not MountSnapshot().is_final(_place(child, directory), directory, stamp):
+            raise Mounted
+    (at_once or _unlink)(child, directory)
+
+
+def _move(
+    current: _Retiring, child: bytes, directory: int, status: os.stat_result, stamp: Stamp, at_once: Remove | None
+) -> bool:
+    """Returns False if the file is in another rename domain, or there is no space for the name."""
+    new = retired_name(status.st_dev, status.st_ino, stamp, secrets.token_hex(4).encode())
+    for system in current.beneath.systems:
+        try:
+            _rename_into(system, child, directory, RETIRED + b"/" + new)
+        except OSError:
+            continue
+        if status.st_nlink > 1:  # a mount goes on showing the removed name, and so protects the inode's last one
+            with contextlib.suppress(OSError), opened(system.open(RETIRED_AREA, DIRECTORY)) as area:
+                refresh_status(new, area)
+                if os.lstat(new, dir_fd=area).st_nlink > 1:
+                    current.link_remover(system).remove(new, area, status)
+        elif at_once is not None:
+            with contextlib.suppress(OSError):
+                _sweep(system, MountSnapshot(), None, [new], at_once)
+        return True
+    return False
+
+
+def _rename_into(system: System, child: bytes, directory: int, place: bytes) -> None:
     try:
         os.rename(child, place, src_dir_fd=directory, dst_dir_fd=system.private)
     except FileNotFoundError:
         os.mkdir(RETIRED, 0o700, dir_fd=system.private)
         os.rename(child, place, src_dir_fd=directory, dst_dir_fd=system.private)
-    if status.st_nlink > 1:  # a mount goes on showing the removed name, and so protects the inode's last one
-        with contextlib.suppress(OSError):
-            refresh_status(place, system.private)
-            if os.lstat(place, dir_fd=system.private).st_nlink > 1:
-                os.unlink(place, dir_fd=system.private)
 
 
 def open_retired(system: System) -> int:
@@ -171,12 +213,29 @@ def sweep(beneath: Beneath, mounts: MountSnapshot | None = None, rescue: Rescue 
             _sweep(system, mounts, rescue)
 
 
-def _sweep(system: System, mounts: MountSnapshot, rescue: Rescue | None) -> None:
+def _sweep(
+    system: System,
+    mounts: MountSnapshot,
+    rescue: Rescue | None,
+    children: Iterable[bytes] | None = None,
+    remove: Remove = _unlink,
+) -> None:
+    references, final = mounts.references(system), list[Candidate]()
+    postponed = references.postponed  # first: that may put files back
     with opened(system.open(RETIRED_AREA, DIRECTORY)) as fd:
-        for match in filter(None, map(_NAME.fullmatch, map(os.fsencode, os.listdir(fd)))):
+        for match in filter(None, map(_NAME.fullmatch, children or map(os.fsencode, os.listdir(fd)))):
             child, stamp = match[0], (int(match[3]), int(match[4]))
+            if (place := TreePath(RETIRED_AREA + b"/" + child)) in postponed:
+                continue
             with contextlib.suppress(OSError):
-                if mounts.is_final(RETIRED_AREA + b"/" + child, fd, stamp):
-                    os.unlink(child, dir_fd=fd)
-                elif rescue is not None:
+                if references.is_pinned(status := os.lstat(child, dir_fd=fd)):
+                    if stamp_of(status) == stamp:
+                        continue
+                elif not references.was_changed(status) and mounts.is_final(place, fd, stamp):
+                    final.append(candidate(place, status))
+                    continue
+                if rescue is not None:
                     rescue(system, child, fd, stamp)
+    for place, directory in references.unreferenced(final):
+        with contextlib.suppress(OSError):
+            remove(name(place), directory)

@@ -255,3 +255,16 @@ def test_a_write_that_keeps_size_and_time_is_kept(pair, tmp_path, checks):
         notices(b)
     ((fault, _),) = notices(b)
     assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "other file"
+
+
+def test_a_write_is_kept_if_its_time_is_restored_after_a_check(pair, tmp_path):
+    a, b = pair
+    (a.root / "file").write_text("second")
+    with mounted_during_commit(a, b, tmp_path / "point") as inside:
+        before = inside.stat()
+        time.sleep(0.02)  # file times have a coarse clock
+        inside.write_text("other file")
+        notices(b)
+        os.utime(inside, ns=(before.st_atime_ns, before.st_mtime_ns))
+    ((fault, _),) = notices(b)
+    assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "other file"

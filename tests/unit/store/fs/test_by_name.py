@@ -55,6 +55,7 @@ NAMES_IN = {
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
     "retired_files": {"rename", "mkdir", "unlink"},
+    "references": {"rename", "rename_beneath", "link", "mkdir", "unlink", "rmdir"},
     "ballast": {"unlink"},
     "mounted_files": {"rename_beneath", "rmtree"},
     "former_markers": {"unlink"},

@@ -1,0 +1,251 @@
+"""Mounts that no process's table shows, and other references to a replaced file."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+from l2sync.base.time_units import DAY
+from l2sync.store import TreeOptions
+from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.libc import checked, libc
+from l2sync.store.fs.write_watch import FILES, Watch
+from l2sync.store.staging import references
+from l2sync.store.staging.deferred_free import LARGE
+from tests.system.store.test_late_mounts import NAMES, assert_rescued, pair  # noqa: F401
+from tests.system.store.test_mounted_files import container, notices, write_keeping_size_and_time
+from tests.system.store.test_rename_domains import disks, site  # noqa: F401
+
+pytestmark = pytest.mark.root
+OPEN_TREE, OPEN_TREE_CLONE = 428, 1
+
+
+@contextlib.contextmanager
+def detached(source):
+    """Yields the path of a mount that is in no namespace."""
+    with opened(checked(libc.syscall(OPEN_TREE, -1, os.fsencode(source), OPEN_TREE_CLONE | os.O_CLOEXEC))) as fd:
+        yield Path(f"/proc/self/fd/{fd}")
+
+
+def left_over(b):
+    return [*b.root.glob(".l2sync/retired/*"), *b.root.glob(".l2sync/aside/*")]
+
+
+def restart(b):
+    b.reopen()
+    watches = references._watches  # noqa: SLF001
+    FILES.remove(*watches.values())
+    watches.clear()
+
+
+def rescued_text(b):
+    ((fault, _),) = notices(b)
+    return (b.root / fault.rpartition("merge and remove ")[2]).read_text()
+
+
+@pytest.mark.parametrize("then", ["ends at once", "is checked", "restart"])
+@pytest.mark.parametrize("change", ["echo 2 >file", "rm file", "for f in *; do echo $f >$f; done", "rm *"])
+def test_a_write_through_a_detached_mount_is_kept(pair, change, then):  # noqa: F811
+    a, b = pair
+    subprocess.run(["sh", "-c", change], cwd=a.root, check=True)
+    with detached(b.root / "file") as inside:
+        assert not b.mirror(a).failed
+        assert notices(b) == notices(b) == []
+        for _ in range(2 * (then == "restart")):
+            restart(b)
+            assert notices(b) == []
+        inside.write_text("of the container")
+        if then == "is checked":
+            assert notices(b)[0][0].startswith("file is replaced here, but the old file was written to")
+    assert_rescued(b)
+    assert not list(b.root.glob(".l2sync/retired/*"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("keep_ns", [0, DAY])
+@pytest.mark.parametrize("kind", ["ext4", "xfs", "btrfs"])
+def test_on_each_file_system(site, kind, keep_ns):  # noqa: F811
+    s = site(kind, keep_versions_ns=keep_ns)
+    for name in NAMES:
+        (s.a.root / name).write_text("first")
+    s.sync()
+    with detached(s.b.root / "file") as inside:
+        for name in NAMES:
+            (s.a.root / name).write_text("second")
+        s.sync()
+        assert notices(s.b) == []
+        inside.write_text("of the container")
+    assert_rescued(s.b)
+    assert not list(s.b.root.glob(".l2sync/retired/*"))
+
+
+def test_a_namespace_that_has_lost_its_processes(pair, tmp_path):  # noqa: F811
+    a, b = pair
+    with container(b.root / "file", tmp_path / "point") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        assert notices(b)[0][0].startswith("file is replaced here, but process")
+        namespace = os.open(Path(*inside.parts[:3], "ns/mnt"), os.O_RDONLY)
+    with opened(namespace):
+        assert notices(b) == notices(b) == []
+        enter = ["nsenter", f"--mount=/proc/{os.getpid()}/fd/{namespace}"]
+        subprocess.run([*enter, "sh", "-c", f"printf 'of the container' >{tmp_path}/point"], check=True)
+    assert_rescued(b)
+
+
+@pytest.mark.parametrize("kind", ["large", "linked", "renamed"])
+def test_other_kinds_of_files(pair, kind):  # noqa: F811
+    a, b = pair
+    if kind == "large":
+        os.truncate(a.root / "file", LARGE)
+    elif kind == "linked":
+        (a.root / "link").hardlink_to(a.root / "file")
+    b.mirror(a)
+    with detached(b.root / "file") as inside:
+        (a.root / "file").rename(a.root / "link") if kind == "renamed" else (a.root / "file").unlink()
+        assert not b.mirror(a).failed and notices(b) == []
+        (a.root / "link").unlink(missing_ok=True)
+        assert not b.mirror(a).failed and notices(b) == []
+        inside.write_text("of the container")
+    assert_rescued(b)
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_a_version_that_expires_while_it_is_mounted(pair):  # noqa: F811
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        assert notices(b) == []
+        restart(b)
+        b.store.reconfigure(TreeOptions(keep_versions_ns=1, keep_deleted_ns=1))
+        assert notices(b) == notices(b) == notices(b) == [] and not b.store.history.versions()
+        inside.write_text("of the container")
+    assert_rescued(b)
+
+
+def test_a_write_that_keeps_size_and_time_is_kept(pair):  # noqa: F811
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        assert notices(b) == notices(b) == []
+        time.sleep(0.02)  # file times have a coarse clock
+        write_keeping_size_and_time(inside, "other file")
+    assert rescued_text(b) == "other file"
+
+
+@pytest.mark.parametrize("meanwhile", ["true", "find . -exec touch {} +", "chmod -R u+w ."])
+def test_a_reader_causes_no_notice_and_leaves_nothing_behind(pair, meanwhile):  # noqa: F811
+    a, b = pair
+    with open(b.root / "file"):
+        for name in NAMES:
+            (a.root / name).write_text("second")
+        b.mirror(a)
+        versions = [one.place for one in b.store.history.versions()]
+        assert notices(b) == [] and left_over(b)
+        time.sleep(0.02)
+        subprocess.run(meanwhile, shell=True, cwd=b.root, check=True)
+        assert notices(b) == notices(b) == []
+    assert notices(b) == [] and not left_over(b)
+    assert sorted(one.place for one in b.store.history.versions()) == sorted(versions)
+
+
+@pytest.mark.parametrize("pair", [0], indirect=True)
+def test_a_reader_holds_back_few_other_files(pair):  # noqa: F811
+    a, b = pair
+    for content in (b"first", b"second"):
+        for number in range(200):
+            (a.root / str(number)).write_bytes(content * (200_000 if number % 50 == 1 else 1))
+        with open(b.root / ("0" if content == b"second" else "a")):
+            b.mirror(a)
+            assert notices(b) == []
+            sizes = [one.stat().st_size for one in b.root.glob(".l2sync/retired/retired-*")]
+    assert 0 < len(sizes) <= references.MAX_FILES and sum(sizes) <= references.MAX_BYTES
+
+
+class Killed(BaseException):
+    pass
+
+
+@pytest.mark.parametrize("error", [Killed(), OSError(errno.EIO, "injected")], ids=["kill", "error"])
+@pytest.mark.parametrize("call", ["mkdir", "write", "rename", "link", "unlink", "rmdir"])
+@pytest.mark.parametrize("number", [1, 2])
+def test_an_interrupted_probe_loses_nothing(pair, call, number, error):  # noqa: F811
+    a, b = pair
+    real, calls = getattr(os, call), []
+
+    def failing(*arguments, **options):
+        calls.append(call)
+        if len(calls) == number:
+            raise error
+        return real(*arguments, **options)
+
+    with detached(b.root / "file") as inside:
+        for name in NAMES:
+            (a.root / name).write_text("second")
+        b.mirror(a)
+        versions = sorted(one.place for one in b.store.history.versions())
+        with pytest.MonkeyPatch.context() as patch, contextlib.suppress(Killed):
+            patch.setattr(os, call, failing)
+            b.store.health()
+        restart(b)
+        assert notices(b) == [] and sorted(one.place for one in b.store.history.versions()) == versions
+        inside.write_text("of the container")
+    assert_rescued(b)
+    assert not list(b.root.glob(".l2sync/retired/*"))
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_a_version_survives_a_power_failure_during_its_probe(pair):  # noqa: F811
+    a, b = pair
+    (a.root / "file").write_text("second")
+    b.mirror(a)
+
+    def fail(*_, **__):
+        raise Killed
+
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(Killed):
+        patch.setattr(os, "link", fail)
+        b.store.health()
+    (manifest,) = b.root.glob(".l2sync/retired/*/manifest")
+    manifest.write_bytes(b"")
+    restart(b)
+    assert rescued_text(b) == "first file"
+
+
+@pytest.mark.parametrize("lacking", ["hard links", "space", "watches", "events"])
+def test_old_files_go_where_no_probe_is_possible(pair, monkeypatch, lacking):  # noqa: F811
+    a, b = pair
+    (a.root / "file").write_text("second")
+    b.mirror(a)
+    count = len(b.store.history.versions())
+
+    def fail(*_, **__):
+        raise OSError(errno.ENOSPC if lacking == "space" else errno.EPERM, "injected")
+
+    if lacking in ("watches", "events"):
+        monkeypatch.setattr(FILES, "add", lambda _: Watch(-1 if lacking == "watches" else 1 << 30))
+    else:
+        monkeypatch.setattr(os, "mkdir" if lacking == "space" else "link", fail)
+    assert notices(b) == [] and not left_over(b) and len(b.store.history.versions()) == count
+
+
+@pytest.mark.parametrize("place", ["planted", ".l2sync/planted", ".l2sync/retired/../planted"])
+def test_a_planted_manifest_puts_nothing_elsewhere(pair, place):  # noqa: F811
+    a, b = pair
+    (b.root / ".l2sync/retired").mkdir(0o700, exist_ok=True)
+    (probe := b.root / f".l2sync/retired/probe-{0:016}").joinpath("inner").mkdir(parents=True)
+    (probe / "inner/file").touch()
+    (probe / "manifest").write_text(f"1 file {place}\0")
+    (b.root / f".l2sync/retired/probe-{1:016}").touch()
+    (b.root / f".l2sync/retired/probe-{2:016}/manifest").mkdir(parents=True)
+    (a.root / "file").write_text("second")
+    b.mirror(a)
+    assert notices(b) == [] and not [*b.root.rglob("planted"), *b.root.glob(".l2sync/retired/retired-*")]
