@@ -14,7 +14,7 @@ import secrets
 import shutil
 import stat
 from collections.abc import Iterator
-from functools import cache
+from functools import partial
 from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
@@ -22,17 +22,16 @@ from weakref import WeakKeyDictionary
 from blake3 import blake3
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import PRIVATE, Entry, InvalidPath, Kind, TreePath, name, parent, tree_path
+from l2sync.modtree import PRIVATE, InvalidPath, TreePath, name, parent, tree_path
 from l2sync.store.fs.bind_mounts import BindMount, bind_mounts, command_of
 from l2sync.store.fs.chunker import Unsettled, hash_file
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.mount_table import source_of
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, stat_beneath
-from l2sync.store.fs.stat import signature, signed_inode
+from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.aside import ASIDE, make_directories
@@ -50,6 +49,7 @@ from l2sync.store.staging.retired_files import (
 )
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
 
+from .former_content import FormerContent
 from .kept import AREA as VERSIONS
 from .versions import Versions
 
@@ -93,6 +93,8 @@ class MountedFiles:
         """The replaced files that may have other names in the tree: the path that was mounted, by inode."""
         self._unscanned: set[tuple[int, int]] = set()
         """The inodes of `unreported`. They are checked until the index has them as they are."""
+        self._touched: dict[bytes, int] = {}
+        """By name, the pinned retired files that were only touched, with the ctime (ns) at which they were read."""
         self._mounted: dict[int, _Mounted] = {}
         """By the mount's id."""
         self._table: tuple[BindMount, ...] | None = None
@@ -125,36 +127,24 @@ class MountedFiles:
 
         ``former``: the paths and rows that they may have had. Those that are settled are removed.
         """
-
-        @cache
-        def by_path_and_inode() -> dict[bytes | int | None, list[Row]]:
-            rows = dict[bytes | int | None, list[Row]]()
-            for path, row in former:
-                for key in (path, signed_inode(row.signature)) if row.kind is Kind.FILE else ():
-                    rows.setdefault(key, []).append(row)
-            return rows
-
-        def is_intact(key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool | None:
-            status = stat_beneath(directory, child)
-            if (entry := _own_entry(by_path_and_inode().get(key, []), stamp, status.st_ino)) is None:
-                return None
-            if entry.size != status.st_size:
-                return False
-            read = read_again(child, directory, entry, beneath.home.xattrs, wait=False)
-            return read is not None and read.chunks == entry.chunks
-
-        paths = versions.settle(beneath, mounts := MountSnapshot(), is_intact)
-        rescued = list[bytes]()
+        content, rescued = FormerContent(beneath, mounts := MountSnapshot(), former), list[bytes]()
+        paths = versions.settle(beneath, mounts, partial(content.is_intact, beneath.home))
+        touched, self._touched = self._touched, {}
 
         def rescue(system: System, child: bytes, directory: int, stamp: Stamp) -> None:
-            inode, current = retired_inode(child), stamp_of(stat_beneath(directory, child))
+            inode, status = retired_inode(child), stat_beneath(directory, child)
+            is_pinned = status.st_ino in mounts.references(system).pinned_inodes
+            if is_pinned and touched.get(child) == status.st_ctime_ns:
+                return
             digest = _digest(system, child, directory)  # first, so that no write falls between the two readings
-            if intact := is_intact(inode, child, directory, stamp):
-                stamp = current  # so `check` removes it, unless it is mounted
-            elif intact is not None or current != stamp:
+            if (intact := content.is_intact(system, inode, child, directory, stamp)) and is_pinned:
+                touched[child] = status.st_ctime_ns
+                return
+            if intact:
+                stamp = stamp_of(status)  # so `check` removes it, unless it is mounted
+            elif intact is not None or stamp_of(status) != stamp:
                 stamp = outdated_stamp(stamp)  # the writer may yet restore the time
-            found = (row.entry().path for row in reversed(by_path_and_inode().get(inode, ())))
-            path = paths.get(inode) or next(found, b"inode-%d" % inode)
+            path = paths.get(inode) or content.path_of(system, inode) or b"inode-%d" % inode
             rest = TreePath(path.removeprefix(system.top + b"/"))
             with self._new_holder(system, rest, stamp, digest) as fd:
                 rename_beneath(child, directory, name(rest), fd, RENAME_NOREPLACE)
@@ -163,8 +153,12 @@ class MountedFiles:
         sweep(beneath, mounts, rescue)
         with contextlib.suppress(OSError):
             for system in beneath.systems:
-                mounts.references(system).forget_released()
-            if not versions.has_unsettled and not any(mounts.references(one).pinned_places for one in beneath.systems):
+                (references := mounts.references(system)).forget_released()
+                self._touched |= {
+                    one: at for one, at in touched.items() if retired_inode(one) in references.pinned_inodes
+                }
+            content.note_pinned()
+            if not versions.has_unsettled(mounts.references(beneath.home)):
                 former.clear()
         del former[:-_MAX_FORMER]
         if rescued:
@@ -312,14 +306,6 @@ class MountedFiles:
         return any(one.holder == holder or (inode is not None and one.inode == inode) for one in replaced)
 
 
-def _own_entry(rows: list[Row], stamp: Stamp, inode: int) -> Entry | None:
-    """The entry of an old file, among rows that are oldest first. `tar` changes its inode, and `touch` its stamp."""
-    entries = [row.entry() for row in rows]
-    by_inode = [one for one, row in zip(entries, rows, strict=True) if signed_inode(row.signature) == inode]
-    by_stamp = [one for one in (*entries, *by_inode) if (one.size, one.mtime_ns) == stamp]
-    return next(reversed(by_stamp or by_inode), None)
-
-
 class _Held(NamedTuple):
     """``in_use``: it is open for writing, or somebody has put another file beside it."""
 
@@ -345,7 +331,7 @@ def _held(system: System, holder: bytes) -> _Held | None:
 def _is_referenced(references: References, holder: bytes, held: _Held) -> bool:
     """Whether a mount that no table shows may still write to a file in the quarantine. Raises OSError."""
     one = candidate(TreePath(b"/".join((ASIDE, holder, held.path))), held.status)
-    return references.is_pinned(held.status) or not list(references.unreferenced([one]))
+    return references.is_pinned(one.place, held.status) or not list(references.unreferenced([one]))
 
 
 def _is_written(held: _Held | None, holder: re.Match[bytes]) -> bool:

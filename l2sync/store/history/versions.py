@@ -52,7 +52,7 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
-from l2sync.store.staging.references import Candidate, References
+from l2sync.store.staging.references import Candidate, References, relink_lock
 from l2sync.store.staging.retired_files import (
     IsIntact,
     Mounted,
@@ -118,10 +118,9 @@ class Versions:
         self._first_stamps: dict[TreePath, Stamp] = {}
         """Of those that were touched, mounted or open: the stamps with which they left the tree."""
 
-    @property
-    def has_unsettled(self) -> bool:
-        """Whether a bind mount may still write to a kept file."""
-        return bool(self._unsettled)
+    def has_unsettled(self, references: References) -> bool:
+        """Whether a bind mount may still write to a kept file that no probe names. Raises OSError."""
+        return not self._unsettled.keys() <= references.pinned_places
 
     @property
     def brief(self) -> bool:
@@ -185,14 +184,14 @@ class Versions:
         written, final = dict[int, TreePath](), list[Candidate]()
         references = mounts.references(beneath.home)
         with contextlib.suppress(OSError):
-            had_new = not self._unsettled.keys() <= references.pinned_places
+            had_any = self.has_unsettled(references)
             for place in [place for place in self._unsettled if place not in references.postponed]:
                 with contextlib.suppress(OSError):
                     if (status := self._check(beneath, place, mounts, is_intact, written)) is not None:
                         final.append(candidate(place, status))
             for place, _ in references.unreferenced(final):
                 del self._unsettled[place]
-            if had_new and self._is_counted and self._unsettled.keys() <= references.pinned_places:
+            if had_any and self._is_counted and not self.has_unsettled(references):
                 self._save_time(_SETTLED)
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
         return written
@@ -208,7 +207,7 @@ class Versions:
         """Retire an unsettled file if it was written to. Returns its status if it is final. Raises OSError."""
         stamp, references = self._unsettled[place], mounts.references(beneath.home)
         with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
-            is_pinned = references.is_pinned(status := os.lstat(name(place), dir_fd=fd))
+            is_pinned = references.is_pinned(place, status := os.lstat(name(place), dir_fd=fd))
             if is_pinned and stamp_of(status) == stamp:
                 return None
             is_final = not is_pinned and mounts.is_final(place, fd, stamp)
@@ -519,7 +518,8 @@ def kept_versions(
     while waiting:
         place = waiting.pop()
         try:
-            children = list(_children(beneath, place))
+            with relink_lock(beneath.home):
+                children = list(_children(beneath, place))
             if not children and directories and (named := _named(parent(place), name(place))) is not None:
                 yield Kept(named[0], name(place), Kind.DIR, 0, 0, named[1], _EACH)
             for child, status in children:

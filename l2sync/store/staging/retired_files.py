@@ -228,7 +228,7 @@ def _sweep(
             if (place := TreePath(RETIRED_AREA + b"/" + child)) in postponed:
                 continue
             with contextlib.suppress(OSError):
-                if references.is_pinned(status := os.lstat(child, dir_fd=fd)):
+                if references.is_pinned(place, status := os.lstat(child, dir_fd=fd)):
                     if stamp_of(status) == stamp:
                         continue
                 elif not references.was_changed(status) and mounts.is_final(place, fd, stamp):

@@ -7,6 +7,7 @@ import errno
 import os
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,7 @@ from l2sync.store import TreeOptions
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.libc import checked, libc
 from l2sync.store.fs.write_watch import FILES, Watch
-from l2sync.store.staging import references
+from l2sync.store.staging import probe, references
 from l2sync.store.staging.deferred_free import LARGE
 from tests.system.store.test_late_mounts import NAMES, assert_rescued, pair  # noqa: F401
 from tests.system.store.test_mounted_files import container, notices, write_keeping_size_and_time
@@ -39,7 +40,7 @@ def left_over(b):
 
 def restart(b):
     b.reopen()
-    watches = references._watches  # noqa: SLF001
+    watches = probe._watches  # noqa: SLF001
     FILES.remove(*watches.values())
     watches.clear()
 
@@ -130,17 +131,6 @@ def test_a_version_that_expires_while_it_is_mounted(pair):  # noqa: F811
     assert_rescued(b)
 
 
-def test_a_write_that_keeps_size_and_time_is_kept(pair):  # noqa: F811
-    a, b = pair
-    with detached(b.root / "file") as inside:
-        (a.root / "file").write_text("second")
-        b.mirror(a)
-        assert notices(b) == notices(b) == []
-        time.sleep(0.02)  # file times have a coarse clock
-        write_keeping_size_and_time(inside, "other file")
-    assert rescued_text(b) == "other file"
-
-
 @pytest.mark.parametrize("meanwhile", ["true", "find . -exec touch {} +", "chmod -R u+w ."])
 def test_a_reader_causes_no_notice_and_leaves_nothing_behind(pair, meanwhile):  # noqa: F811
     a, b = pair
@@ -175,11 +165,13 @@ class Killed(BaseException):
 
 
 @pytest.mark.parametrize("error", [Killed(), OSError(errno.EIO, "injected")], ids=["kill", "error"])
-@pytest.mark.parametrize("call", ["mkdir", "write", "rename", "link", "unlink", "rmdir"])
+@pytest.mark.parametrize("call", ["mkdir", "write", "rename", "link", "unlink", "rmdir", "rename_beneath"])
 @pytest.mark.parametrize("number", [1, 2])
-def test_an_interrupted_probe_loses_nothing(pair, call, number, error):  # noqa: F811
+@pytest.mark.parametrize("renewal", [False, True], ids=["first", "renewal"])
+def test_an_interrupted_probe_loses_nothing(pair, renewal, call, number, error):  # noqa: F811
     a, b = pair
-    real, calls = getattr(os, call), []
+    module = probe if call == "rename_beneath" else os
+    real, calls = getattr(module, call), []
 
     def failing(*arguments, **options):
         calls.append(call)
@@ -192,8 +184,11 @@ def test_an_interrupted_probe_loses_nothing(pair, call, number, error):  # noqa:
             (a.root / name).write_text("second")
         b.mirror(a)
         versions = sorted(one.place for one in b.store.history.versions())
+        if renewal:
+            notices(b)
+            restart(b)
         with pytest.MonkeyPatch.context() as patch, contextlib.suppress(Killed):
-            patch.setattr(os, call, failing)
+            patch.setattr(module, call, failing)
             b.store.health()
         restart(b)
         assert notices(b) == [] and sorted(one.place for one in b.store.history.versions()) == versions
@@ -241,11 +236,122 @@ def test_old_files_go_where_no_probe_is_possible(pair, monkeypatch, lacking):  #
 def test_a_planted_manifest_puts_nothing_elsewhere(pair, place):  # noqa: F811
     a, b = pair
     (b.root / ".l2sync/retired").mkdir(0o700, exist_ok=True)
-    (probe := b.root / f".l2sync/retired/probe-{0:016}").joinpath("inner").mkdir(parents=True)
-    (probe / "inner/file").touch()
-    (probe / "manifest").write_text(f"1 file {place}\0")
+    (planted := b.root / f".l2sync/retired/probe-{0:016}").joinpath("inner").mkdir(parents=True)
+    (planted / "inner/file").touch()
+    (planted / "manifest").write_text(f"1 0 file {place}\0")
     (b.root / f".l2sync/retired/probe-{1:016}").touch()
     (b.root / f".l2sync/retired/probe-{2:016}/manifest").mkdir(parents=True)
     (a.root / "file").write_text("second")
     b.mirror(a)
     assert notices(b) == [] and not [*b.root.rglob("planted"), *b.root.glob(".l2sync/retired/retired-*")]
+
+
+def over_the_root(b, command):
+    time.sleep(0.02)  # file times have a coarse clock
+    subprocess.run(command, shell=True, cwd=b.root, check=True)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "find . -empty -delete",
+        r"find .l2sync/retired -type d -exec touch {}/index.html {}/.keep \;",
+        "tar cf ../tar .l2sync/retired/probe-* && tar xf ../tar",
+    ],
+)
+def test_a_command_over_the_root_neither_ends_a_probe_nor_keeps_it(pair, command):  # noqa: F811
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        for _ in range(2):
+            assert notices(b) == []
+            over_the_root(b, command)
+            restart(b)
+        assert notices(b) == []
+        inside.write_text("of the container")
+    assert notices(b)[0][0].startswith("file is replaced here")
+    assert_rescued(b)
+    assert not list(b.root.glob(".l2sync/retired/probe-*"))
+
+
+@pytest.mark.parametrize("linked", [False, True], ids=["one name", "hard link"])
+def test_restarts_and_touches_beside_a_reader_are_no_writes(pair, linked):  # noqa: F811
+    a, b = pair
+    os.utime(a.root / "a", (time.time() + 0.3,) * 2)
+    if linked:
+        (a.root / "link").hardlink_to(a.root / "file")
+    b.mirror(a)
+    with open(b.root / "file"):
+        for command in ("rm file; echo 2 >a", "rm -f link", "echo 2 >z"):
+            subprocess.run(command, shell=True, cwd=a.root, check=True)
+            b.mirror(a)
+            time.sleep(0.3 * command.endswith(">a"))
+            assert notices(b) == []
+        count = len(b.store.history.versions())
+        for _ in range(2):
+            restart(b)
+            assert notices(b) == []
+            for _ in range(2):
+                over_the_root(b, "find . -exec touch {} +")
+                assert notices(b) == []
+    assert notices(b) == [] and not left_over(b) and len(b.store.history.versions()) == count
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["", "restart"])
+@pytest.mark.parametrize("linked", [False, True], ids=["one name", "hard link"])
+def test_a_write_that_keeps_size_and_time_is_kept(pair, linked, restarts):  # noqa: F811
+    a, b = pair
+    if linked:
+        (a.root / "link").hardlink_to(a.root / "file")
+        b.mirror(a)
+    with detached(b.root / "file") as inside:
+        for name in ("file", "link"):
+            (a.root / name).unlink(missing_ok=True)
+            b.mirror(a)
+            assert notices(b) == notices(b) == []
+        time.sleep(0.02)
+        write_keeping_size_and_time(inside, "other file")
+        if restarts:
+            restart(b)
+            notices(b)
+    assert rescued_text(b) == "other file"
+
+
+@pytest.mark.parametrize("code", [errno.EPERM, errno.EACCES])
+def test_a_file_that_cannot_be_linked_spoils_no_probe(pair, monkeypatch, code):  # noqa: F811
+    a, b = pair
+    real, mounted = os.link, (b.root / "file").stat().st_ino
+
+    def link(old, new, **options):
+        if os.lstat(old, dir_fd=options["src_dir_fd"]).st_ino != mounted:
+            raise OSError(code, "injected")
+        real(old, new, **options)
+
+    with detached(b.root / "file") as inside:
+        for name in NAMES:
+            (a.root / name).write_text("second")
+        b.mirror(a)
+        monkeypatch.setattr(os, "link", link)
+        assert notices(b) == []
+        inside.write_text("of the container")
+    assert_rescued(b)
+    assert not list(b.root.glob(".l2sync/retired/*"))
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_another_thread_lists_a_version_during_its_probe(pair, monkeypatch):  # noqa: F811
+    a, b = pair
+    (a.root / "file").write_text("second")
+    b.mirror(a)
+    real, listings = os.link, []
+    with ThreadPoolExecutor() as threads:
+
+        def link(*arguments, **options):
+            listings.append(threads.submit(b.store.history.versions))
+            wait(listings, 0.2)
+            real(*arguments, **options)
+
+        monkeypatch.setattr(os, "link", link)
+        assert notices(b) == []
+    assert [len(one.result()) for one in listings] == [1]

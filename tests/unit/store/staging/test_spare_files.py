@@ -84,7 +84,7 @@ def test_every_version_is_exact_with_zeros_repeated_chunks_and_other_sizes(busy:
 def _with_and_without_probe(request, monkeypatch):
     """A probe keeps a file that somebody refers to from becoming a spare, but is not possible everywhere."""
     if not request.param:
-        monkeypatch.setattr("l2sync.store.staging.references._remove_watched", lambda *_: None)
+        monkeypatch.setattr("l2sync.store.staging.probe._remove_watched", lambda *_: None)
 
 
 @pytest.mark.usefixtures("_with_and_without_probe")
