@@ -29,12 +29,20 @@ class FormerContent:
         self._beneath, self._mounts, self._former = beneath, mounts, former
 
     @cached_property
-    def _rows(self) -> dict[bytes | int | None, list[Row]]:
-        """By path, and by inode."""
-        rows = dict[bytes | int | None, list[Row]]()
+    def _all_rows(self) -> dict[bytes | int | None, list[tuple[TreePath, Row]]]:
+        rows = dict[bytes | int | None, list[tuple[TreePath, Row]]]()
         for path, row in self._former:
             for key in (path, signed_inode(row.signature)) if row.kind is Kind.FILE else ():
-                rows.setdefault(key, []).append(row)
+                rows.setdefault(key, []).append((path, row))
+        return rows
+
+    def _rows(self, system: System, key: bytes | int) -> list[Row]:
+        """The rows of a path, or of an inode of this file system."""
+        rows = list[Row]()
+        for path, row in self._all_rows.get(key, ()):
+            with contextlib.suppress(OSError):  # its file system is gone
+                if path == key or self._beneath.system(path) is system:
+                    rows.append(row)
         return rows
 
     def is_intact(self, system: System, key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool | None:
@@ -43,7 +51,7 @@ class FormerContent:
         ``key``: its former path or inode.
         """
         status = stat_beneath(directory, child)
-        entry = _own_entry(self._rows.get(key, []), stamp, status.st_ino) or self._noted(system, status.st_ino)
+        entry = _own_entry(self._rows(system, key), stamp, status.st_ino) or self._noted(system, status.st_ino)
         if entry is None:
             return None
         if entry.size != status.st_size:
@@ -53,14 +61,14 @@ class FormerContent:
 
     def path_of(self, system: System, inode: int) -> TreePath | None:
         """The last path of an old file. Raises OSError."""
-        entry = rows[-1].entry() if (rows := self._rows.get(inode)) else self._noted(system, inode)
+        entry = rows[-1].entry() if (rows := self._rows(system, inode)) else self._noted(system, inode)
         return None if entry is None else entry.path
 
     def note_pinned(self) -> None:
         """Add to the probes what the rows say of their files, which may stay pinned for months. Raises OSError."""
         for system in self._beneath.systems if self._former else ():
             if inodes := (references := self._mounts.references(system)).pinned_inodes:
-                entries = {inode: self._rows[inode][-1].entry() for inode in inodes if inode in self._rows}
+                entries = {inode: rows[-1].entry() for inode in inodes if (rows := self._rows(system, inode))}
                 references.add_notes(
                     {inode: msgspec.msgpack.encode((one.path, one.size, one.chunks)) for inode, one in entries.items()}
                 )

@@ -40,6 +40,7 @@ from l2sync.store.staging.references import References
 from l2sync.store.staging.retired_files import (
     HOLDER,
     MountSnapshot,
+    Rescue,
     Stamp,
     candidate,
     outdated_stamp,
@@ -150,7 +151,7 @@ class MountedFiles:
                 rename_beneath(child, directory, name(rest), fd, RENAME_NOREPLACE)
             rescued.append(child)
 
-        sweep(beneath, mounts, rescue)
+        sweep(beneath, mounts, Rescue(content.is_intact, rescue))
         with contextlib.suppress(OSError):
             for system in beneath.systems:
                 (references := mounts.references(system)).forget_released()

@@ -186,9 +186,11 @@ class Versions:
         with contextlib.suppress(OSError):
             had_any = self.has_unsettled(references)
             for place in [place for place in self._unsettled if place not in references.postponed]:
-                with contextlib.suppress(OSError):
+                try:
                     if (status := self._check(beneath, place, mounts, is_intact, written)) is not None:
                         final.append(candidate(place, status))
+                except OSError:
+                    references.check_again(place)
             for place, _ in references.unreferenced(final):
                 del self._unsettled[place]
             if had_any and self._is_counted and not self.has_unsettled(references):
@@ -211,7 +213,7 @@ class Versions:
             if is_pinned and stamp_of(status) == stamp:
                 return None
             is_final = not is_pinned and mounts.is_final(place, fd, stamp)
-            if is_final and place not in self._first_stamps and not references.was_changed(status):
+            if is_final and place not in self._first_stamps and not references.was_pinned(place):
                 return status
             first, status = self._first_stamps.setdefault(place, stamp), os.lstat(name(place), dir_fd=fd)
             if (has_stamp := stamp_of(status) == stamp) and not is_final:

@@ -1,6 +1,6 @@
 """Takes back a private directory that a command over the whole tree, such as `chown -R`, has given away (decision 49).
 
-Other users may still have descriptors of all that was in it. So nothing new is written to a file that was there.
+Other users may still have descriptors of all that was in it. So no content is written to a file that was there.
 """
 
 from __future__ import annotations

@@ -34,14 +34,14 @@ IMPOSSIBLE = (
     *(errno.ENOSPC, errno.EDQUOT),
 )
 """There are no hard links, no watches or no space. Then the mount tables alone decide, or no old file could ever go."""
-_RECORD = re.compile(
-    rb"(\d{1,20}) (\d{1,20}) (\S+) (|\.l2sync/(?:retired|versions|aside)(?:/(?!\.\.(?:/|\Z))[^/]+)+)",
-)
+_RECORD = re.compile(rb"(\d{1,20}) (\S+) (|\.l2sync/(?:retired|versions|aside)(?:/(?!\.\.(?:/|\Z))[^/]+)+)")
 _NOTE = re.compile(rb"(\d{1,20}) ((?:[0-9a-f]{2})*+)")
 _MANIFEST, _NOTES, _INNER, _CONTROL = b"manifest", b"notes", b"inner", b"control"
 _BUSY = (b".nfs", b".fuse_hidden")
 """Begin the names that these file systems give to a removed file that is in use."""
 _MAX_READ = 64 << 20
+_MAX_CONTROLS = 16
+"""A program such as find(1) may have one of them open."""
 _FILE = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _watches: dict[tuple[int, int, bytes], Watch] = {}
 """Of the pinned probes of all trees, by device, inode and name."""
@@ -51,12 +51,11 @@ os.register_at_fork(after_in_child=_watches.clear)
 class Record(NamedTuple):
     """A line of a probe's manifest.
 
-    ``ctime_ns``: the file's when it was found pinned, or 0. ``refuge``: its name in `inner`, and among the retired
-    files if it can't return. ``place``: empty for a removed hard link.
+    ``refuge``: the file's name in `inner`, and among the retired files if it can't return. ``place``: empty for a
+    removed hard link.
     """
 
     inode: int
-    ctime_ns: int
     refuge: bytes
     place: bytes
 
@@ -97,11 +96,11 @@ class Probe:
     def records(self) -> list[Record]:
         """The manifest, oldest first."""
         found = filter(None, map(_RECORD.fullmatch, self._read(_MANIFEST)))
-        return [Record(int(one[1]), int(one[2]), one[3], one[4]) for one in found]
+        return [Record(int(one[1]), one[2], one[3]) for one in found]
 
     def add_records(self, records: Iterable[Record]) -> None:
         """Append to the manifest."""
-        self._append(_MANIFEST, (b"%d %d %b %b" % record for record in records))
+        self._append(_MANIFEST, (b"%d %b %b" % record for record in records))
 
     def notes(self) -> dict[int, bytes]:
         """The last note of each inode."""
@@ -194,12 +193,20 @@ class Probe:
                 raise
             return True
         _watches[key := self._key] = watch
-        with suppress(OSError):  # a file system may never report the end of a directory
-            os.mkdir(_CONTROL, 0o700, dir_fd=self._fd)
-            if (control := _remove_watched(_CONTROL, self._fd)) is not None:
-                FILES.remove(control, _watches.pop(key, watch))
+        with suppress(OSError):
+            if not self._reports_removals():
+                FILES.remove(_watches.pop(key, watch))
                 return False
         return True
+
+    def _reports_removals(self) -> bool:
+        """Whether this file system reports the end of a directory at all."""
+        for _ in range(_MAX_CONTROLS):
+            os.mkdir(_CONTROL, 0o700, dir_fd=self._fd)
+            if (watch := _remove_watched(_CONTROL, self._fd)) is None:
+                return True
+            FILES.remove(watch)
+        return False
 
     def remove(self) -> None:
         """Remove the probe."""

@@ -47,16 +47,13 @@ class _Probed:
     """What some probes say of their files."""
 
     by_inode: dict[int, Probe] = field(default_factory=dict)
-    places: set[bytes] = field(default_factory=set)
-    ctimes: dict[int, int] = field(default_factory=dict)
-    """By inode, of the files with a place: the first that was recorded (ns), or 0."""
+    by_place: dict[bytes, Probe] = field(default_factory=dict)
 
     def add(self, probe: Probe, records: Iterable[Record]) -> None:
         for one in records:
             self.by_inode[one.inode] = probe
             if one.place:
-                self.places.add(one.place)
-                self.ctimes[one.inode] = self.ctimes.get(one.inode) or one.ctime_ns
+                self.by_place[one.place] = probe
 
 
 class _Kept(NamedTuple):
@@ -69,6 +66,7 @@ class References:
 
     def __init__(self, system: System) -> None:
         self._system = system
+        self._unfinished: set[Probe | None] = set()
         self._notes: dict[Probe, dict[int, bytes]] = {}
 
     @cached_property
@@ -93,12 +91,12 @@ class References:
     @property
     def places(self) -> set[bytes]:
         """The places of all files that the kept probes name."""
-        return self._kept.pinned.places | self._kept.released.places
+        return self.pinned_places | self._kept.released.by_place.keys()
 
     @property
-    def pinned_places(self) -> set[bytes]:
+    def pinned_places(self) -> KeysView[bytes]:
         """The places of the files that something may refer to."""
-        return self._kept.pinned.places
+        return self._kept.pinned.by_place.keys()
 
     @property
     def pinned_inodes(self) -> KeysView[int]:
@@ -117,13 +115,17 @@ class References:
             return False
         if place not in self.pinned_places:  # it has moved, or was pinned by another of its names
             with suppress(OSError), probe:
-                probe.add_records(records := [Record(status.st_ino, status.st_ctime_ns, b"-", place)])
+                probe.add_records(records := [Record(status.st_ino, b"-", place)])
                 self._kept.pinned.add(probe, records)
         return True
 
-    def was_changed(self, status: os.stat_result) -> bool:
-        """Whether a file that has just been released may have got a new ctime while it was pinned."""
-        return self._kept.released.ctimes.get(status.st_ino, status.st_ctime_ns) != status.st_ctime_ns
+    def was_pinned(self, place: bytes) -> bool:
+        """Whether a file has just been released. Its content must be compared: a write can keep size and time."""
+        return place in self._kept.released.by_place
+
+    def check_again(self, place: bytes) -> None:
+        """Keep the probe of a released file whose check has failed."""
+        self._unfinished.add(self._kept.released.by_place.get(place))
 
     def add_notes(self, notes: Mapping[int, bytes]) -> None:
         """Store some bytes for each of these pinned inodes, until it is released and forgotten."""
@@ -145,7 +147,7 @@ class References:
 
     def forget_released(self) -> None:
         """Remove the probes that are no longer pinned. Call this after all their files are checked."""
-        for probe in set(self._kept.released.by_inode.values()):
+        for probe in set(self._kept.released.by_place.values()).difference(self._unfinished):
             with suppress(OSError), probe:
                 probe.remove()
 
@@ -167,7 +169,7 @@ class References:
 
     def _probe(self, files: list[tuple[Candidate, int]]) -> bool:
         """Returns whether something refers to one of these files, each of which comes with its open directory."""
-        pinned, records = self._kept.pinned, [Record(one.status.st_ino, 0, one.refuge, one.place) for one, _ in files]
+        pinned, records = self._kept.pinned, [Record(one.status.st_ino, one.refuge, one.place) for one, _ in files]
         with suppress_errno(*IMPOSSIBLE), Probe.create(self._system) as probe:
             with suppress_errno(*IMPOSSIBLE):
                 probe.add_records(records)
@@ -176,23 +178,20 @@ class References:
                         _relink(one, directory, probe, inner)
                 if probe.is_pinned():
                     pinned.add(probe, records)
-                    with suppress(OSError):
-                        ctimes = [os.lstat(name(one.place), dir_fd=fd).st_ctime_ns for one, fd in files]
-                        probe.add_records(one._replace(ctime_ns=at) for one, at in zip(records, ctimes, strict=True))
                     return True
             probe.remove()
         return False
 
 
 def _is_still_pinned(probe: Probe) -> bool:
-    with suppress(OSError):
-        with suppress_errno(*IMPOSSIBLE):
-            if probe.is_watched:
-                return True
-            probe.renew()
-            return probe.is_pinned()
-        return False
-    return True
+    """Raises OSError."""
+    try:
+        if probe.is_watched:
+            return True
+        probe.renew()
+        return probe.is_pinned()
+    except OSError as error:  # removed hard links are yet to be probed for the first time
+        return error.errno not in IMPOSSIBLE or any(one.place for one in probe.records()) or bool(probe.notes())
 
 
 def _relink(one: Candidate, directory: int, probe: Probe, inner: int) -> None:
@@ -249,6 +248,6 @@ class LinkRemover:
 
 def _unlink_in(probe: Probe, child: bytes, area: int, status: os.stat_result) -> None:
     with probe, opened(probe.open_inner()) as inner:
-        probe.add_records([Record(status.st_ino, 0, child, b"")])
+        probe.add_records([Record(status.st_ino, child, b"")])
         os.rename(child, child, src_dir_fd=area, dst_dir_fd=inner)
         os.unlink(child, dir_fd=inner)

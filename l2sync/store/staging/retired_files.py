@@ -32,8 +32,6 @@ from .references import Candidate, LinkRemover, References
 
 Stamp: TypeAlias = tuple[int, int]
 """The size and the modification time (ns) with which a file has left the tree."""
-Rescue: TypeAlias = Callable[[System, bytes, int, Stamp], None]
-"""Moves a child of an open directory to a safe place. Raises OSError."""
 Remove: TypeAlias = Callable[[bytes, int], None]
 """Disposes of a child of an open directory for good. Raises OSError."""
 IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool | None]
@@ -42,6 +40,15 @@ IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool | None]
 HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)(?:-([0-9a-f]{32}))?")
 """The name of a rescued file's directory in the quarantine, with its stamp and, if it could be read, its digest."""
 _NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
+
+
+class Rescue(NamedTuple):
+    """What a sweep does with a child of an open directory that may have been written to. Both raise OSError."""
+
+    is_intact: Callable[[System, int, bytes, int, Stamp], bool | None]
+    """As `IsIntact`, by its former inode."""
+    move: Callable[[System, bytes, int, Stamp], None]
+    """Moves it to a safe place."""
 
 
 class _Retiring(NamedTuple):
@@ -227,15 +234,20 @@ def _sweep(
             child, stamp = match[0], (int(match[3]), int(match[4]))
             if (place := TreePath(RETIRED_AREA + b"/" + child)) in postponed:
                 continue
-            with contextlib.suppress(OSError):
+            try:
                 if references.is_pinned(place, status := os.lstat(child, dir_fd=fd)):
                     if stamp_of(status) == stamp:
                         continue
-                elif not references.was_changed(status) and mounts.is_final(place, fd, stamp):
+                elif mounts.is_final(place, fd, stamp) and (
+                    not references.was_pinned(place)
+                    or (rescue and rescue.is_intact(system, retired_inode(child), child, fd, stamp) is not False)
+                ):
                     final.append(candidate(place, status))
                     continue
                 if rescue is not None:
-                    rescue(system, child, fd, stamp)
+                    rescue.move(system, child, fd, stamp)
+            except OSError:
+                references.check_again(place)
     for place, directory in references.unreferenced(final):
         with contextlib.suppress(OSError):
             remove(name(place), directory)

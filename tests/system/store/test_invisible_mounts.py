@@ -19,6 +19,7 @@ from l2sync.store.fs.libc import checked, libc
 from l2sync.store.fs.write_watch import FILES, Watch
 from l2sync.store.staging import probe, references
 from l2sync.store.staging.deferred_free import LARGE
+from tests.rig.file_systems import tmpfs_over
 from tests.system.store.test_late_mounts import NAMES, assert_rescued, pair  # noqa: F401
 from tests.system.store.test_mounted_files import container, notices, write_keeping_size_and_time
 from tests.system.store.test_rename_domains import disks, site  # noqa: F401
@@ -238,7 +239,7 @@ def test_a_planted_manifest_puts_nothing_elsewhere(pair, place):  # noqa: F811
     (b.root / ".l2sync/retired").mkdir(0o700, exist_ok=True)
     (planted := b.root / f".l2sync/retired/probe-{0:016}").joinpath("inner").mkdir(parents=True)
     (planted / "inner/file").touch()
-    (planted / "manifest").write_text(f"1 0 file {place}\0")
+    (planted / "manifest").write_text(f"1 file {place}\0")
     (b.root / f".l2sync/retired/probe-{1:016}").touch()
     (b.root / f".l2sync/retired/probe-{2:016}/manifest").mkdir(parents=True)
     (a.root / "file").write_text("second")
@@ -355,3 +356,79 @@ def test_another_thread_lists_a_version_during_its_probe(pair, monkeypatch):  # 
         monkeypatch.setattr(os, "link", link)
         assert notices(b) == []
     assert [len(one.result()) for one in listings] == [1]
+
+
+def test_a_program_that_walks_the_probe_does_not_end_it(pair, monkeypatch):  # noqa: F811
+    a, b = pair
+    real, walker = os.rmdir, contextlib.ExitStack()
+
+    def rmdir(child, dir_fd):
+        if child == b"control":
+            monkeypatch.undo()
+            walker.enter_context(opened(os.open(child, os.O_RDONLY, dir_fd=dir_fd)))
+        real(child, dir_fd=dir_fd)
+
+    with detached(b.root / "file") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        monkeypatch.setattr(os, "rmdir", rmdir)
+        with walker:
+            assert notices(b) == []
+        inside.write_text("of the container")
+    assert_rescued(b)
+
+
+def no_space(*_, **__):
+    raise OSError(errno.ENOSPC, "injected")
+
+
+@pytest.mark.parametrize("lacking", ["space", "watches"])
+def test_a_shortage_after_a_restart_ends_no_probe(pair, lacking):  # noqa: F811
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        assert notices(b) == []
+        restart(b)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(*((os, "mkdir", no_space) if lacking == "space" else (FILES, "add", lambda _: Watch())))
+            assert notices(b) == notices(b) == []
+        inside.write_text("of the container")
+    assert_rescued(b)
+
+
+@pytest.mark.parametrize("when", ["before the probe", "before a failed rescue"])
+def test_a_write_that_keeps_size_and_time_is_found_at_the_release(pair, when):  # noqa: F811
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        if when != "before the probe":
+            notices(b)
+        write_keeping_size_and_time(inside, "other file")
+        notices(b)
+    if when != "before the probe":
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("l2sync.store.history.mounted_files.make_directories", no_space)
+            notices(b)
+    assert rescued_text(b) == "other file"
+
+
+def test_equal_inode_numbers_of_two_file_systems_are_not_confused(replica):
+    a, b = replica("a"), replica("b", cross_mounts=True)
+    with contextlib.ExitStack() as stack:
+        for top in "xy":
+            (a.root / top).mkdir()
+            (a.root / top / "file").write_text(f"first {top}")
+            (b.root / top).mkdir()
+            stack.enter_context(tmpfs_over(b.root / top))
+        b.scan()
+        assert not b.mirror(a).failed
+        assert (b.root / "x/file").stat().st_ino == (b.root / "y/file").stat().st_ino
+        with open(b.root / "x/file"):
+            for top in "xy":
+                (a.root / top / "file").write_text("second")
+            b.mirror(a)
+            assert notices(b) == []
+            over_the_root(b, "chmod -R u+w .")
+        assert notices(b) == []
