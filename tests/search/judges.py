@@ -576,6 +576,10 @@ class TrueWords(Judge):
             return "the peer's disk was replaced, and it is not missed yet"
         if act is None:
             return None
+        standing = self.record.disks[other.number].view.get(act.path)
+        twins = (one for one in self.record.by_path[act.path] if one.is_concurrent(act) and one.after == standing)
+        if act.after is None and standing is not None and standing.kind == "dir" and any(twins):
+            return "an equal directory was made anew, which beats the deletion and shows no arrival"
         inside = (one for one in self.record.acts if one.host == other.number and act.path in ancestors(one.path))
         if act.after is not None and act.after.kind == "dir" and any(map(act.is_concurrent, inside)):
             # 0.2.0 confirms a batch although it has left out a directory that was changed meanwhile.
