@@ -398,7 +398,7 @@ class TreeStore:
     @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the tree as a whole. Any thread."""
-        notes = self.notes + self.options.warnings + self._access.notes
+        notes = self.notes + self.options.warnings + self._access.notes + self._access.mounted.warnings
         return notes + self.ignore_rules.warnings + self._databases.warnings + self._batches.restrictions.warnings
 
     @property

@@ -87,6 +87,10 @@ class System:
         """Whether the file system is mounted within the tree."""
         return self.top != ROOT
 
+    def path_of(self, place: bytes) -> bytes:
+        """The path in the tree of a place below the top of this file system."""
+        return self.top + b"/" + place if self.nested else place
+
     @property
     def private(self) -> int:
         """Descriptor of the private directory. It stays open after its first use, so a rename changes nothing (decision

@@ -34,6 +34,7 @@ from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, ren
 from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
+from l2sync.store.private_area import RETIRED_AREA
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
 from l2sync.store.staging.references import References
@@ -48,6 +49,7 @@ from l2sync.store.staging.retired_files import (
     stamp_of,
     sweep,
 )
+from l2sync.store.staging.stuck_files import stuck_files
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
 
 from .former_content import FormerContent
@@ -87,6 +89,8 @@ class MountedFiles:
     def __init__(self, index: Index) -> None:
         self.notices: tuple[Notice, ...] = ()
         """As of the last check. Any thread."""
+        self.warnings: tuple[str, ...] = ()
+        """As of the last `settle`: sentences on old files that can't be removed. Any thread."""
         self.unreported: frozenset[TreePath] = frozenset()
         """As of the last check: the changed hard links of replaced files. A watcher hears only of the mounted name."""
         self._index = index
@@ -162,6 +166,8 @@ class MountedFiles:
             if not versions.has_unsettled(mounts.references(beneath.home)):
                 former.clear()
         del former[:-_MAX_FORMER]
+        warnings = (stuck_files(system).warning(system.path_of(RETIRED_AREA)) for system in beneath.systems)
+        self.warnings = tuple(filter(None, warnings))
         if rescued:
             self._refresh(beneath, fully=True)
         self.check(beneath)

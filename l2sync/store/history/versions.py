@@ -66,6 +66,7 @@ from l2sync.store.staging.retired_files import (
     stamp_of,
     sweep,
 )
+from l2sync.store.staging.stuck_files import stuck_files
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions
@@ -189,12 +190,13 @@ class Versions:
                 try:
                     if (status := self._check(beneath, place, mounts, is_intact, written)) is not None:
                         final.append(candidate(place, status))
-                except OSError:
-                    references.check_again(place)
+                except OSError as error:
+                    references.note_failure(place, error)
             for place, _ in references.unreferenced(final):
                 del self._unsettled[place]
             if had_any and self._is_counted and not self.has_unsettled(references):
                 self._save_time(_SETTLED)
+        stuck_files(beneath.home).keep_only(AREA, self._unsettled)
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
         return written
 

@@ -18,6 +18,7 @@ import stat
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
+from weakref import WeakSet
 
 from l2sync.modtree import TreePath, name, parent
 from l2sync.store.fs.descriptor import opened
@@ -29,11 +30,6 @@ from l2sync.store.private_area import RETIRED, RETIRED_AREA
 
 NAME = re.compile(rb"probe-[0-9a-f]{16}")
 ABSENT = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO)
-IMPOSSIBLE = (
-    *(errno.EPERM, errno.EACCES, errno.ENOSYS, errno.EOPNOTSUPP, errno.EXDEV, errno.EMLINK),
-    *(errno.ENOSPC, errno.EDQUOT),
-)
-"""There are no hard links, no watches or no space. Then the mount tables alone decide, or no old file could ever go."""
 _RECORD = re.compile(rb"(\d{1,20}) (\S+) (|\.l2sync/(?:retired|versions|aside)(?:/(?!\.\.(?:/|\Z))[^/]+)+)")
 _NOTE = re.compile(rb"(\d{1,20}) ((?:[0-9a-f]{2})*+)")
 _MANIFEST, _NOTES, _INNER, _CONTROL = b"manifest", b"notes", b"inner", b"control"
@@ -46,6 +42,22 @@ _FILE = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _watches: dict[tuple[int, int, bytes], Watch] = {}
 """Of the pinned probes of all trees, by device, inode and name."""
 os.register_at_fork(after_in_child=_watches.clear)
+_reporting = WeakSet[System]()
+"""The file systems on which inotify has reported the end of a directory."""
+
+
+class NoWatch(OSError):
+    """The kernel grants no inotify watch."""
+
+    def __init__(self) -> None:
+        super().__init__(errno.ENOSPC, "no inotify watch is left")
+
+
+class Unsupported(OSError):
+    """The file system lacks something that a probe needs."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(errno.EOPNOTSUPP, reason)
 
 
 class Record(NamedTuple):
@@ -81,6 +93,13 @@ class Probe:
         with cls(system, _make_directory(system)) as probe:
             os.mkdir(_INNER, 0o700, dir_fd=probe._fd)
         return probe
+
+    def check_support(self) -> None:
+        """Raise NoWatch or Unsupported if `is_pinned` could not tell. Call this before files enter."""
+        FILES.remove(_watch(self._fd))
+        if self._system not in _reporting and not self._reports_removals():
+            raise Unsupported("inotify reports no removals on the file system")
+        _reporting.add(self._system)
 
     def __enter__(self) -> Probe:
         self._fd = self._system.open(RETIRED_AREA + b"/" + self._name, DIRECTORY)
@@ -192,11 +211,7 @@ class Probe:
             if error.errno not in (errno.ENOTEMPTY, errno.EEXIST):
                 raise
             return True
-        _watches[key := self._key] = watch
-        with suppress(OSError):
-            if not self._reports_removals():
-                FILES.remove(_watches.pop(key, watch))
-                return False
+        _watches[self._key] = watch
         return True
 
     def _reports_removals(self) -> bool:
@@ -231,12 +246,16 @@ def _make_directory(system: System) -> bytes:
     return child
 
 
+def _watch(fd: int) -> Watch:
+    if (watch := FILES.add(fd)).number < 0:
+        raise NoWatch
+    return watch
+
+
 def _remove_watched(child: bytes, directory: int) -> Watch | None:
     """Remove a directory. Returns its watch, unless the kernel has released it. Raises OSError."""
     with opened(open_beneath(directory, child, DIRECTORY)) as fd:
-        watch = FILES.add(fd) if FILES.budget else Watch()
-    if watch.number < 0:
-        raise OSError(errno.ENOSPC, "no inotify watch is left")
+        watch = _watch(fd)
     try:
         os.rmdir(child, dir_fd=directory)
     except BaseException:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import random
 import threading
@@ -19,12 +20,14 @@ from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import System
 from l2sync.store.private_area import RETIRED_AREA
 
-from .probe import ABSENT, IMPOSSIBLE, NAME, Probe, Record, drop_ended_watches
+from .probe import ABSENT, NAME, Probe, Record, Unsupported, drop_ended_watches
+from .stuck_files import stuck_files
 
 MAX_FILES, MAX_BYTES = 32, 1 << 20
 """Of one probe, unless it has a single file. One reference holds back all of its files."""
 _MAX_CHECKED = 256
-"""Pinned files that are checked for writes at a time. A running program may pin its old libraries for months."""
+"""Pinned or stuck files that are checked at a time. A running program may pin its old libraries for months."""
+_NO_LINKS = (errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP)
 _locks: dict[int, threading.Lock] = {}
 os.register_at_fork(after_in_child=_locks.clear)
 
@@ -65,7 +68,7 @@ class References:
     """The references to the old files of one file system, as of the first question. Questions raise OSError."""
 
     def __init__(self, system: System) -> None:
-        self._system = system
+        self._system, self._stuck = system, stuck_files(system)
         self._unfinished: set[Probe | None] = set()
         self._notes: dict[Probe, dict[int, bytes]] = {}
 
@@ -78,7 +81,7 @@ class References:
             drop_ended_watches()
         for child in children:
             with suppress_errno(*ABSENT), Probe(self._system, child) as probe:
-                is_pinned, records = _is_still_pinned(probe), probe.records()
+                is_pinned, records = self._is_still_pinned(probe), probe.records()
                 if is_pinned:
                     kept.pinned.add(probe, records)
                 elif any(one.place for one in records):
@@ -87,6 +90,21 @@ class References:
                     with suppress(OSError):
                         probe.remove()
         return kept
+
+    def _is_still_pinned(self, probe: Probe) -> bool:
+        """True also if that can't be tested now. Raises OSError."""
+        try:
+            if probe.is_watched:
+                return True
+            probe.renew()
+            is_pinned = probe.is_pinned()
+        except OSError as error:
+            for one in (records := probe.records()):
+                self._stuck.add(one.place, error)
+            return bool(records)
+        for one in probe.records() if self._stuck.causes else ():
+            self._stuck.note_success(one.place)
+        return is_pinned
 
     @property
     def places(self) -> set[bytes]:
@@ -105,8 +123,8 @@ class References:
 
     @cached_property
     def postponed(self) -> set[bytes]:
-        """The places of pinned files that need no check this time. Each is checked when it is released."""
-        places = sorted(self.pinned_places)
+        """The places of pinned or stuck files that need no check this time. Each is checked before it goes."""
+        places = sorted(self.pinned_places | self._stuck.causes.keys())
         return set(random.sample(places, max(len(places) - _MAX_CHECKED, 0)))
 
     def is_pinned(self, place: bytes, status: os.stat_result) -> bool:
@@ -123,8 +141,9 @@ class References:
         """Whether a file has just been released. Its content must be compared: a write can keep size and time."""
         return place in self._kept.released.by_place
 
-    def check_again(self, place: bytes) -> None:
-        """Keep the probe of a released file whose check has failed."""
+    def note_failure(self, place: bytes, error: OSError) -> None:
+        """A file's check has failed. If it was released, its probe stays."""
+        self._stuck.add(place, error)
         self._unfinished.add(self._kept.released.by_place.get(place))
 
     def add_notes(self, notes: Mapping[int, bytes]) -> None:
@@ -154,56 +173,62 @@ class References:
     def unreferenced(self, candidates: Iterable[Candidate]) -> Iterator[tuple[TreePath, int]]:
         """Probe files. Yields place and open directory of those that are unchanged and that nothing refers to.
 
-        Never raises OSError.
+        Never raises OSError: a file that can't be probed is stuck.
         """
         for group in _groups(candidates):
             with ExitStack() as stack:
-                final = []
-                with suppress(OSError):
+                try:
                     above = {parent(one.place) for one in group}
                     fds = {path: stack.enter_context(opened(self._system.open(path, DIRECTORY))) for path in above}
-                    files = [(one, fds[parent(one.place)]) for one in group]
-                    if not self._probe(files):
-                        final = [(one.place, fd) for one, fd in files if _is_unchanged(one, fd)]
+                    probed = self._probe([(one, fds[parent(one.place)]) for one in group])
+                    final = [(one.place, fd) for one, fd in probed if _is_unchanged(one, fd)]
+                except OSError as error:
+                    final = []
+                    for one in group:
+                        self._stuck.add(one.place, error)
                 yield from final
 
-    def _probe(self, files: list[tuple[Candidate, int]]) -> bool:
-        """Returns whether something refers to one of these files, each of which comes with its open directory."""
+    def _probe(self, files: list[tuple[Candidate, int]]) -> list[tuple[Candidate, int]]:
+        """Those of the files that nothing refers to. Each comes with its open directory."""
         pinned, records = self._kept.pinned, [Record(one.status.st_ino, one.refuge, one.place) for one, _ in files]
-        with suppress_errno(*IMPOSSIBLE), Probe.create(self._system) as probe:
-            with suppress_errno(*IMPOSSIBLE):
+        with Probe.create(self._system) as probe:
+            try:
+                probe.check_support()
                 probe.add_records(records)
-                with relink_lock(self._system), opened(probe.open_inner()) as inner:
-                    for one, directory in files:
-                        _relink(one, directory, probe, inner)
-                if probe.is_pinned():
-                    pinned.add(probe, records)
-                    return True
+            except OSError:
+                probe.remove()
+                raise
+            with relink_lock(self._system), opened(probe.open_inner()) as inner:
+                relinked = [(one, fd) for one, fd in files if self._relink(one, fd, probe, inner)]
+            is_pinned = probe.is_pinned()
+            for one, _ in relinked:
+                self._stuck.note_success(one.place)
+            if is_pinned:
+                pinned.add(probe, records)
+                return []
             probe.remove()
-        return False
+        return relinked
+
+    def _relink(self, one: Candidate, directory: int, probe: Probe, inner: int) -> bool:
+        """Give a file a new dentry, and leave its old one in the probe, removed. Else it is stuck. Raises OSError."""
+        try:
+            os.rename(child := name(one.place), one.refuge, src_dir_fd=directory, dst_dir_fd=inner)
+            _link(one.refuge, inner, child, directory)
+            os.unlink(one.refuge, dir_fd=inner)
+        except OSError as error:
+            probe.renew()
+            self._stuck.add(one.place, error)
+            return False
+        return True
 
 
-def _is_still_pinned(probe: Probe) -> bool:
-    """Raises OSError."""
+def _link(old: bytes, inner: int, new: bytes, directory: int) -> None:
     try:
-        if probe.is_watched:
-            return True
-        probe.renew()
-        return probe.is_pinned()
-    except OSError as error:  # removed hard links are yet to be probed for the first time
-        return error.errno not in IMPOSSIBLE or any(one.place for one in probe.records()) or bool(probe.notes())
-
-
-def _relink(one: Candidate, directory: int, probe: Probe, inner: int) -> None:
-    """Give a file a new dentry, and leave its old one in the probe, removed, if that is possible. Raises OSError."""
-    try:
-        os.rename(child := name(one.place), one.refuge, src_dir_fd=directory, dst_dir_fd=inner)
-        os.link(one.refuge, child, src_dir_fd=inner, dst_dir_fd=directory, follow_symlinks=False)
-        os.unlink(one.refuge, dir_fd=inner)
+        os.link(old, new, src_dir_fd=inner, dst_dir_fd=directory, follow_symlinks=False)
     except OSError as error:
-        probe.renew()
-        if error.errno not in IMPOSSIBLE:
-            raise
+        if error.errno in _NO_LINKS:
+            raise Unsupported("the file system makes no hard links") from error
+        raise
 
 
 def _is_unchanged(one: Candidate, directory: int) -> bool:
@@ -235,15 +260,12 @@ class LinkRemover:
     def remove(self, child: bytes, area: int, status: os.stat_result) -> None:
         """Raises OSError; then the name may be left."""
         self._count, self._size = self._count + 1, self._size + status.st_size
-        with suppress_errno(*IMPOSSIBLE):
-            if self._probe is not None and self._count <= MAX_FILES and self._size <= MAX_BYTES:
-                with suppress(FileNotFoundError):  # a sweep has removed its `inner` meanwhile
-                    _unlink_in(self._probe, child, area, status)
-                    return
-            self._probe, self._count, self._size = Probe.create(self._system), 1, status.st_size
-            _unlink_in(self._probe, child, area, status)
-            return
-        os.unlink(child, dir_fd=area)
+        if self._probe is not None and self._count <= MAX_FILES and self._size <= MAX_BYTES:
+            with suppress(FileNotFoundError):  # a sweep has removed its `inner` meanwhile
+                _unlink_in(self._probe, child, area, status)
+                return
+        self._probe, self._count, self._size = Probe.create(self._system), 1, status.st_size
+        _unlink_in(self._probe, child, area, status)
 
 
 def _unlink_in(probe: Probe, child: bytes, area: int, status: os.stat_result) -> None:

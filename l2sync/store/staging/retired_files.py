@@ -13,7 +13,7 @@ import os
 import re
 import secrets
 import stat
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from functools import cache, cached_property
 from typing import NamedTuple, TypeAlias
@@ -29,6 +29,7 @@ from l2sync.store.fs.writers import current_test
 from l2sync.store.private_area import RETIRED, RETIRED_AREA
 
 from .references import Candidate, LinkRemover, References
+from .stuck_files import stuck_files
 
 Stamp: TypeAlias = tuple[int, int]
 """The size and the modification time (ns) with which a file has left the tree."""
@@ -192,7 +193,7 @@ def _move(
                     current.link_remover(system).remove(new, area, status)
         elif at_once is not None:
             with contextlib.suppress(OSError):
-                _sweep(system, MountSnapshot(), None, [new], at_once)
+                _sweep(system, MountSnapshot(), None, new, at_once)
         return True
     return False
 
@@ -224,13 +225,22 @@ def _sweep(
     system: System,
     mounts: MountSnapshot,
     rescue: Rescue | None,
-    children: Iterable[bytes] | None = None,
+    only: bytes | None = None,
     remove: Remove = _unlink,
 ) -> None:
-    references, final = mounts.references(system), list[Candidate]()
-    postponed = references.postponed  # first: that may put files back
+    """``only``: the name of the one file that is to be swept."""
+    references, stuck, final = mounts.references(system), stuck_files(system), list[Candidate]()
+    try:
+        postponed = references.postponed  # first: that may put files back
+        children = [only] if only else _retired_names(system)
+    except OSError as error:
+        for child in _retired_names(system):
+            stuck.add(RETIRED_AREA + b"/" + child, error)
+        raise
+    if not only:
+        stuck.keep_only(RETIRED_AREA, {RETIRED_AREA + b"/" + child for child in children})
     with opened(system.open(RETIRED_AREA, DIRECTORY)) as fd:
-        for match in filter(None, map(_NAME.fullmatch, children or map(os.fsencode, os.listdir(fd)))):
+        for match in filter(None, map(_NAME.fullmatch, children)):
             child, stamp = match[0], (int(match[3]), int(match[4]))
             if (place := TreePath(RETIRED_AREA + b"/" + child)) in postponed:
                 continue
@@ -246,8 +256,17 @@ def _sweep(
                     continue
                 if rescue is not None:
                     rescue.move(system, child, fd, stamp)
-            except OSError:
-                references.check_again(place)
+                    stuck.note_success(place)
+            except OSError as error:
+                references.note_failure(place, error)
     for place, directory in references.unreferenced(final):
-        with contextlib.suppress(OSError):
+        try:
             remove(name(place), directory)
+        except OSError as error:
+            stuck.add(place, error)
+
+
+def _retired_names(system: System) -> list[bytes]:
+    with contextlib.suppress(FileNotFoundError), opened(system.open(RETIRED_AREA, DIRECTORY)) as fd:
+        return list(filter(_NAME.fullmatch, map(os.fsencode, os.listdir(fd))))
+    return []

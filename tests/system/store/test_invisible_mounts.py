@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import shutil
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -216,21 +217,68 @@ def test_a_version_survives_a_power_failure_during_its_probe(pair):  # noqa: F81
     assert rescued_text(b) == "first file"
 
 
-@pytest.mark.parametrize("lacking", ["hard links", "space", "watches", "events"])
-def test_old_files_go_where_no_probe_is_possible(pair, monkeypatch, lacking):  # noqa: F811
-    a, b = pair
-    (a.root / "file").write_text("second")
-    b.mirror(a)
-    count = len(b.store.history.versions())
+REMEDIES = {
+    "hard links": "empty that directory",
+    "space": "free some space",
+    "watches": "max_user_watches",
+    "events": "empty that directory",
+    "reading": "check the file system",
+}
 
+
+@contextlib.contextmanager
+def without(lacking):
     def fail(*_, **__):
-        raise OSError(errno.ENOSPC if lacking == "space" else errno.EPERM, "injected")
+        code = {"space": errno.ENOSPC, "hard links": errno.EPERM}.get(lacking, errno.EIO)
+        raise OSError(code, os.strerror(code))
 
-    if lacking in ("watches", "events"):
-        monkeypatch.setattr(FILES, "add", lambda _: Watch(-1 if lacking == "watches" else 1 << 30))
-    else:
-        monkeypatch.setattr(os, "mkdir" if lacking == "space" else "link", fail)
-    assert notices(b) == [] and not left_over(b) and len(b.store.history.versions()) == count
+    with pytest.MonkeyPatch.context() as patch:
+        if lacking in ("watches", "events"):
+            patch.setattr(FILES, "add", lambda _: Watch(-1 if lacking == "watches" else 1 << 30))
+        elif lacking == "reading":
+            patch.setattr("l2sync.store.staging.retired_files.all_sources", fail)
+        else:
+            patch.setattr(os, "mkdir" if lacking == "space" else "link", fail)
+        yield
+
+
+@pytest.mark.parametrize("lacking", REMEDIES)
+def test_an_old_file_stays_while_no_probe_is_possible(pair, lacking):  # noqa: F811
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        b.store.reconfigure(TreeOptions(keep_versions_ns=1, keep_deleted_ns=1))
+        (b.root / ".l2sync/retired").mkdir(0o700, exist_ok=True)
+        with without(lacking):
+            assert notices(b) == notices(b) == notices(b) == []
+            (warning,) = b.store.warnings
+            assert warning.startswith("1 old file stays in .l2sync/retired, ") and REMEDIES[lacking] in warning
+            assert len(left_over(b)) == 1
+            inside.write_text("of the container")
+    assert_rescued(b)
+    assert not b.store.warnings
+
+
+@pytest.mark.parametrize("pair", [0], indirect=True)
+@pytest.mark.parametrize("end", ["the cause ends", "they are removed"])
+@pytest.mark.parametrize("lacking", ["hard links", "watches"])
+def test_many_stuck_files_are_tried_a_few_at_a_time_and_go_together(pair, monkeypatch, lacking, end):  # noqa: F811
+    a, b = pair
+    for content in ("first", "second"):
+        for number in range(600):
+            (a.root / str(number)).write_text(content)
+        b.mirror(a)
+    with without(lacking):
+        notices(b)
+        tried, real = [], references.References.is_pinned
+        monkeypatch.setattr(references.References, "is_pinned", lambda *args: tried.append(args) or real(*args))
+        notices(b)
+        assert 0 < len(tried) < 300 and b.store.warnings[0].startswith("600 old files stay")
+        if end == "they are removed":
+            shutil.rmtree(b.root / ".l2sync/retired")
+            assert notices(b) == [] and not b.store.warnings
+    assert notices(b) == notices(b) == [] and not b.store.warnings and not left_over(b)
 
 
 @pytest.mark.parametrize("place", ["planted", ".l2sync/planted", ".l2sync/retired/../planted"])
@@ -335,6 +383,7 @@ def test_a_file_that_cannot_be_linked_spoils_no_probe(pair, monkeypatch, code): 
         b.mirror(a)
         monkeypatch.setattr(os, "link", link)
         assert notices(b) == []
+        monkeypatch.undo()
         inside.write_text("of the container")
     assert_rescued(b)
     assert not list(b.root.glob(".l2sync/retired/*"))

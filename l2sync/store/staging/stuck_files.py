@@ -1,0 +1,66 @@
+"""Old files that stay because their check has failed, and the warning about them (decision 142)."""
+
+from __future__ import annotations
+
+import errno
+from collections import Counter
+from collections.abc import Container
+from weakref import WeakKeyDictionary
+
+from l2sync.base.display_path import display_path
+from l2sync.store.fs.tree_root import System
+from l2sync.store.private_area import RETIRED_AREA
+
+from .probe import NoWatch, Unsupported
+
+
+class StuckFiles:
+    """Those of one file system. ``causes``: why each is stuck and what to do, by its place."""
+
+    def __init__(self) -> None:
+        self.causes: dict[bytes, tuple[str, str]] = {}
+
+    def add(self, place: bytes, error: OSError) -> None:
+        """Note that a file's check has failed."""
+        if error.errno != errno.ENOENT:
+            self.causes[place] = error.strerror or str(error), _remedy(error)
+
+    def note_success(self, place: bytes) -> None:
+        """A file's check has succeeded. If it was stuck, the cause may have ended for all."""
+        if place in self.causes:
+            self.causes.clear()
+
+    def keep_only(self, area: bytes, places: Container[bytes]) -> None:
+        """Forget the files below a directory that are not at these places."""
+        for place in self._below(area):
+            if place not in places:
+                del self.causes[place]
+
+    def _below(self, area: bytes) -> list[bytes]:
+        return [place for place in self.causes if place.startswith(area + b"/")]
+
+    def warning(self, area: bytes) -> str | None:
+        """A sentence on the retired files, if any is stuck. ``area``: their directory's path in the tree."""
+        if not (places := self._below(RETIRED_AREA)):
+            return None
+        (((reason, remedy), _),) = Counter(map(self.causes.__getitem__, places)).most_common(1)
+        files = "1 old file stays" if len(places) == 1 else f"{len(places):,} old files stay"
+        return f"{files} in {display_path(area)}, since the test for bind mounts fails: {reason}; {remedy}"
+
+
+_stuck = WeakKeyDictionary[System, StuckFiles]()
+
+
+def stuck_files(system: System) -> StuckFiles:
+    """The stuck files of a file system."""
+    return _stuck.setdefault(system, StuckFiles())
+
+
+def _remedy(error: OSError) -> str:
+    if isinstance(error, NoWatch):
+        return "raise fs.inotify.max_user_watches and max_user_instances (sysctl)"
+    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return "free some space"
+    if isinstance(error, Unsupported):
+        return "if no container mounts a single file of the tree, empty that directory from time to time"
+    return "check the file system, and the agent's rights"
