@@ -19,6 +19,7 @@ from .root.mounts import Mounts
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.mapped_writes import comparing_old_files
+from .staging.annexes import annexes_of
 from .staging.retired_files import retiring_into
 
 _OUR_FAULT = (sqlite3.ProgrammingError, sqlite3.IntegrityError, sqlite3.NotSupportedError)
@@ -99,8 +100,9 @@ class TreeAccess:
                 self._batches.clean(beneath, self._mounts.fresh)
             with (
                 rescuing_into(beneath),
-                retiring_into(beneath),
                 self._writers.operation(beneath),
+                annexes_of(beneath).operation(self._index),
+                retiring_into(beneath),
                 comparing_old_files(beneath, self._index),
             ):
                 yield

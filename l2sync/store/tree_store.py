@@ -47,6 +47,7 @@ from .scan.scan_request import ScanReport, ScanRequest
 from .scan.scan_result import Deferral, Delay, ScanResult, unpack_files
 from .scan.scan_session import ScanSession
 from .scan.stat_sweep import differing
+from .staging.annexes import annexes_of
 from .staging.free_space import margin_of
 from .staging.io_threads import IoThreads, Meanwhile
 from .staging.prepare import StagingResult
@@ -247,7 +248,8 @@ class TreeStore:
                 with self.open_files.writers.operation(beneath):
                     self._databases.check(beneath)
                     if not self._mounts.view.crossed:
-                        self._access.mounted.settle(beneath, self._versions, self._batches.former)
+                        with annexes_of(beneath).operation(self.index):
+                            self._access.mounted.settle(beneath, self._versions, self._batches.former)
                 if self._mounts.view.crossed:
                     with self._access.trusted() as beneath:  # entering the tree opens its other file systems
                         self._access.mounted.settle(beneath, self._versions, self._batches.former)

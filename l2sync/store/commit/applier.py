@@ -39,6 +39,7 @@ from l2sync.store.scan.reported_paths import ReportedPaths
 from l2sync.store.scan.scan_session import ScanSession
 from l2sync.store.staging.checked_directories import indexed_access
 from l2sync.store.staging.deferred_free import DeferredFree
+from l2sync.store.staging.retired_files import sweep_annexes
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put, take
 from l2sync.store.watch.watcher import OwnArrivals
@@ -162,6 +163,7 @@ class Applier:
             with self._batch.exchanging(), contextlib.closing(self._late_writers):
                 self._change_names(jobs)
                 SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
+            sweep_annexes()
             self._outdated.forget(job.entry for job in self._ended)
             self._outdated.forget(self._old_files.applied())
             if unapplied := {*self._result.failed, *self._result.changed}:

@@ -29,7 +29,9 @@ from l2sync.store.fs.xattrs import access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
+from l2sync.store.staging.annexes import annexes_of
 from l2sync.store.staging.checked_directories import Checked
+from l2sync.store.staging.retired_files import remove_directory
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put
 
@@ -322,17 +324,19 @@ class CommitDirectories:
         tops = {system.top: system.fd for system in self._beneath.systems}
         for base in map(os.fsencode, os.listdir(rewound(directory))):
             child = TreePath(prefix + base)
-            yield child, os.fstat(tops[child]) if child in tops else stat_beneath(directory, base), known.get(child)
+            status = os.fstat(tops[child]) if child in tops else stat_beneath(directory, base)
+            if not annexes_of(self._beneath).has(base, status):
+                yield child, status, known.get(child)
 
     def remove(self, job: Job, directory: int) -> bool:
         """Remove a directory, with what is expendable in it. Returns False if anything else is in it."""
         try:
             try:
-                os.rmdir(name(job.path), dir_fd=directory)
+                remove_directory(name(job.path), directory)
             except OSError as error:
                 if error.errno not in NOT_EMPTY or not self._cleared(job):
                     raise
-                os.rmdir(name(job.path), dir_fd=directory)
+                remove_directory(name(job.path), directory)
         except OSError as error:
             if error.errno not in NOT_EMPTY:
                 raise
@@ -351,12 +355,15 @@ class CommitDirectories:
         """Why a directory keeps what is in it; None if a scan would report that, so that the path counts as changed."""
         if self._beneath.holds_closed(job.path):
             return "a file system is, or was, mounted below it: see l2sync status"
+        reason = "the directory contains files that are not synced"
         with os.scandir(rewound(self._directories.get(job.path))) as listing:
             for item in listing:
-                child = TreePath(job.path + b"/" + os.fsencode(item.name))
-                if kind_of(item.stat(follow_symlinks=False), self._special) and not self._ignore(child, item.is_dir()):
+                child, status = TreePath(job.path + b"/" + os.fsencode(item.name)), item.stat(follow_symlinks=False)
+                if annexes_of(self._beneath).has(name(child), status):
+                    reason = f"an old file in {display_path(child)} is in use or was written to; close or remove it"
+                elif kind_of(status, self._special) and not self._ignore(child, item.is_dir()):
                     return None
-        return "the directory contains files that are not synced"
+        return reason
 
 
 def _is_known(found: os.stat_result, known: bytes | None) -> bool:

@@ -14,10 +14,7 @@ from .process_files import in_initial_pid_namespace
 from .tree_root import TMPFS_MAGIC
 
 _DIRECTORY = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
-_EFFECT = (
-    "one that mounts a single file of the tree misses changes unnoticed, and in a nested subvolume or quota project its"
-    " writes are lost"
-)
+_EFFECT = "one that mounts a single file of the tree misses changes unnoticed"
 
 
 class HiddenMounts(NamedTuple):

@@ -8,13 +8,14 @@ from functools import cached_property
 
 import msgspec
 
-from l2sync.modtree import Entry, InvalidPath, Kind, TreePath, tree_path
+from l2sync.modtree import Entry, InvalidPath, Kind, TreePath, covers, tree_path
 from l2sync.modtree.bounds import excess
 from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.openat import stat_beneath
 from l2sync.store.fs.stat import signed_inode
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Row
+from l2sync.store.staging.annexes import Annex, old_file_areas
 from l2sync.store.staging.retired_files import MountSnapshot, Stamp
 
 _NOTE = msgspec.msgpack.Decoder(tuple[bytes, int, bytes])
@@ -41,7 +42,8 @@ class FormerContent:
         rows = list[Row]()
         for path, row in self._all_rows.get(key, ()):
             with contextlib.suppress(OSError):  # its file system is gone
-                if path == key or self._beneath.system(path) is system:
+                is_in = covers(system.top, path) if isinstance(system, Annex) else self._beneath.system(path) is system
+                if path == key or is_in:
                     rows.append(row)
         return rows
 
@@ -66,7 +68,7 @@ class FormerContent:
 
     def note_pinned(self) -> None:
         """Add to the probes what the rows say of their files, which may stay pinned for months. Raises OSError."""
-        for system in self._beneath.systems if self._former else ():
+        for system in old_file_areas(self._beneath) if self._former else ():
             if inodes := (references := self._mounts.references(system)).pinned_inodes:
                 entries = {inode: rows[-1].entry() for inode in inodes if (rows := self._rows(system, inode))}
                 references.add_notes(

@@ -32,9 +32,12 @@ from l2sync.store.fs.mount_table import source_of
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, stat_beneath
 from l2sync.store.fs.stat import signature
+from l2sync.store.fs.transit import admit_all_projects, domain_of
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RETIRED_AREA
+from l2sync.store.staging.annexes import NAME as ANNEX
+from l2sync.store.staging.annexes import annexes_of, old_file_areas
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
 from l2sync.store.staging.references import References
@@ -152,12 +155,14 @@ class MountedFiles:
             path = paths.get(inode) or content.path_of(system, inode) or b"inode-%d" % inode
             rest = TreePath(path.removeprefix(system.top + b"/"))
             with self._new_holder(system, rest, stamp, digest) as fd:
+                if domain_of(fd) != domain_of(directory):
+                    admit_all_projects(fd)
                 rename_beneath(child, directory, name(rest), fd, RENAME_NOREPLACE)
             rescued.append(child)
 
         sweep(beneath, mounts, Rescue(content.is_intact, rescue))
         with contextlib.suppress(OSError):
-            for system in beneath.systems:
+            for system in old_file_areas(beneath):
                 (references := mounts.references(system)).forget_released()
                 self._touched |= {
                     one: at for one, at in touched.items() if retired_inode(one) in references.pinned_inodes
@@ -166,7 +171,7 @@ class MountedFiles:
             if not versions.has_unsettled(mounts.references(beneath.home)):
                 former.clear()
         del former[:-_MAX_FORMER]
-        warnings = (stuck_files(system).warning(system.path_of(RETIRED_AREA)) for system in beneath.systems)
+        warnings = (stuck_files(system).warning(system.path_of(RETIRED_AREA)) for system in old_file_areas(beneath))
         self.warnings = tuple(filter(None, warnings))
         if rescued:
             self._refresh(beneath, fully=True)
@@ -178,10 +183,11 @@ class MountedFiles:
         notices = {_notice(one) for one in self._mounted.values() if one.is_replaced or not one.is_directory}
         before = self._linked.keys() | self._unscanned
         self._linked = {one.inode: one.path for one in self._mounted.values() if one.inode and one.is_replaced}
-        for system in beneath.systems:
+        for system in old_file_areas(beneath):
             if self._has_holders.get(system, True):
                 with contextlib.suppress(OSError):
                     notices.update(self._check_holders(beneath, system))
+        annexes_of(beneath).remove_empty()
         names = {inode: self._names_in_tree(beneath, inode) for inode in before | self._linked.keys()}
         self._unscanned = {inode for inode, changed in names.items() if any(changed.values())}
         self.unreported = frozenset(path for changed in names.values() for path in changed if changed[path])
@@ -224,6 +230,8 @@ class MountedFiles:
     def _resolve(self, mount: BindMount, top: bytes, rest: bytes, directories: Directories) -> _Mounted | None:
         """What a mount shows; None if that is nothing that the tree has synced."""
         known = self._mounted.get(mount.id)
+        if annex := ANNEX.search(rest):
+            top, rest = top + rest[: annex.start()], PRIVATE + rest[annex.end() :]
         with contextlib.suppress(InvalidPath):
             holder, _, below = rest.removeprefix(ASIDE + b"/").partition(b"/")
             if rest.startswith(ASIDE + b"/") and HOLDER.fullmatch(holder):
@@ -288,7 +296,7 @@ class MountedFiles:
                         self._linked[inode] = TreePath(top + held.path)
                         is_synced = bool(self._names_in_tree(beneath, inode))
                 if held is not None and _is_written(held, match) and not is_synced:
-                    yield _written_notice(top, holder, held)
+                    yield _written_notice(system, top, holder, held)
                 elif (
                     is_mounted
                     or self._is_mounted(holder, inode)
@@ -305,7 +313,7 @@ class MountedFiles:
                 elif digest:  # `cp -p` and mmap(2) can keep size and time
                     marked = _holder_name(outdated_stamp(stamp_of(held.status)))  # so that it isn't read again
                     rename_beneath(holder, aside, marked, aside, RENAME_NOREPLACE)
-                    yield _written_notice(top, marked, held)
+                    yield _written_notice(system, top, marked, held)
 
     def _is_mounted(self, holder: bytes, inode: tuple[int, int] | None = None) -> bool:
         """``inode``: of the held file. A mount of a name that a local user has removed shows no holder."""
@@ -363,8 +371,8 @@ def _held_digest(system: System, holder: bytes, held: _Held) -> bytes:
         return _digest(system, name(path), fd)
 
 
-def _written_notice(top: bytes, holder: bytes, held: _Held) -> Notice:
-    place = display_path(top + b"/".join((ASIDE, holder, held.path)))
+def _written_notice(system: System, top: bytes, holder: bytes, held: _Held) -> Notice:
+    place = display_path(system.path_of(b"/".join((ASIDE, holder, held.path))))
     text = f"replaced here, but the old file was written to through a mount; merge and remove {place}"
     return Notice(TreePath(top + held.path), text, True)
 

@@ -45,7 +45,7 @@ from l2sync.store.fs.fsync import sync_directories
 from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.marks import holds_stray
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
+from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, Swapped, rename_beneath, sync_file_system
 from l2sync.store.fs.stat import kind_of, signature, signed_mtime, signed_owner, signed_size, without_ctime
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
@@ -55,13 +55,12 @@ from l2sync.store.private_area import STAGING_AREA as STAGING
 from l2sync.store.staging.references import Candidate, References, relink_lock
 from l2sync.store.staging.retired_files import (
     IsIntact,
-    Mounted,
     MountSnapshot,
     Stamp,
     candidate,
-    is_mounted,
     outdated_stamp,
     retire,
+    retire_or_remove,
     retiring_into,
     stamp_of,
     sweep,
@@ -149,9 +148,9 @@ class Versions:
             builder = RecordBuilder(beneath, self._index, former_access(self._index, targets))
             yield Keeping(self, beneath, directories, builder)
 
-    def note(self, kept: Kept) -> None:
+    def note(self, kept: Kept, is_copy: bool = False) -> None:
         """Add a version that was kept."""
-        if kept.kind is Kind.FILE:
+        if kept.kind is Kind.FILE and not is_copy:
             self._unsettled[kept.place] = kept.size, kept.mtime_ns
         if self._known is not None:
             self._known.add(kept)
@@ -241,8 +240,12 @@ class Versions:
         with contextlib.suppress(OSError), Directories(beneath) as directories:
             directory = directories.get(parent(place))
             if place in self._unsettled:
-                with retiring_into(beneath):
-                    retire(name(place), directory, self._unsettled[place])
+                try:
+                    with retiring_into(beneath):
+                        retire(name(place), directory, self._unsettled[place])
+                except OSError:
+                    self.recount()
+                    raise
                 del self._unsettled[place]
             else:
                 (os.rmdir if kind is Kind.DIR else os.unlink)(name(place), dir_fd=directory)
@@ -399,34 +402,35 @@ class Keeping:
             kept = Kept(path, _id(now, author), kind, status.st_size, status.st_mtime_ns, now, cost + len(record))
             try:
                 with self._recorded(kept, record):
-                    self._carry(child, directory, kept, place)
+                    is_copy = self._carry(child, directory, kept, place)
                 break
             except FileExistsError:
                 now += 1
         self._touched.add(TreePath(AREA + b"/" + path))
-        self._versions.note(kept)
+        self._versions.note(kept, is_copy)
         return True
 
-    def _carry(self, child: bytes, directory: int, kept: Kept, place: int) -> None:
-        """Move a file to the versions, or copy it from another rename domain. Raises OSError, FileExistsError."""
+    def _carry(self, child: bytes, directory: int, kept: Kept, place: int) -> bool:
+        """Move a file to the versions. Returns True if that took a copy. Raises OSError, FileExistsError."""
         brief = self._versions.brief
         try:
             rename_beneath(child, directory, kept.id, place, RENAME_NOREPLACE)
-            return
+            return False
         except CrossDevice:
             if brief and self._beneath.system(kept.path).nested:
                 raise  # a copy from another file system shares no blocks, and would delay the deletion
-        if is_mounted(child, directory) or stamp_of(os.lstat(child, dir_fd=directory)) != (kept.size, kept.mtime_ns):
-            raise Mounted
+        if stamp_of(os.lstat(child, dir_fd=directory)) != (kept.size, kept.mtime_ns):
+            raise Swapped(os.fsdecode(kept.path))
         with opened(self._beneath.home.open(STAGING, DIRECTORY)) as area:
             status = (copy := Copy(_COPY, area, durable=not brief, lossy=True)).make(child, directory)
             rename_beneath(_COPY, area, kept.id, place, RENAME_NOREPLACE)
         try:  # a file that no rename could take out of the tree may have been opened during the copy
             check_unused(child, directory, status)
-            copy.remove_original(child, directory)
+            copy.remove_original(child, directory, retire_or_remove)
         except OSError:
             os.unlink(kept.id, dir_fd=place)
             raise
+        return True
 
     def record_of(self, directory: TreePath, signed: bytes) -> bytes:
         """The record of a file in this directory with this signature and no access control list. Raises OSError."""

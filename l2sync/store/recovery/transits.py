@@ -7,7 +7,7 @@ import os
 from collections.abc import Mapping
 from functools import partial
 
-from l2sync.modtree import Entry, Kind, TreePath, parent
+from l2sync.modtree import Entry, Kind, TreePath, child_path, parent
 from l2sync.store.fs.holdings import holds
 from l2sync.store.fs.in_use import check_all_unused
 from l2sync.store.fs.marks import holds_stray
@@ -37,8 +37,8 @@ def clear_transits(index: Index, beneath: Beneath, versions: Versions) -> set[Tr
                 for child in map(os.fsencode, os.listdir(rewound(directory))):
                     if child.startswith(PREFIX):
                         found.add(path)
-                        system = beneath.system(path)
-                        clear_transit(system, child, directory, partial(_dispose, index, system, replaced, keeping))
+                        dispose = partial(_dispose, index, beneath.system(path), replaced, keeping)
+                        clear_transit(beneath, child_path(path, child), directory, dispose)
         if keeping is not None:
             keeping.sync()
     return found

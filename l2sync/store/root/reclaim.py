@@ -54,6 +54,15 @@ def reclaim(system: System, mark: bytes, is_new: bool) -> bool:
     return True
 
 
+def seize_areas(top: int, mode: int) -> None:
+    """Make an open directory with areas the agent's alone again, and give it this mode. Raises OSError."""
+    seize(top, _UNFINISHED)
+    remove_default_acl(top)
+    for child in AREAS:
+        _close_below(child, top)
+    seize(top, mode)
+
+
 def _distrust(top: int) -> None:
     """Move the areas of a seized private directory to a new one in it. Raises OSError."""
     place = b"untrusted-" + os.urandom(4).hex().encode()

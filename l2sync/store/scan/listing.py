@@ -33,6 +33,7 @@ from l2sync.store.fs.transit import PREFIX, is_transit
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.root.marker import moved_private
+from l2sync.store.staging.annexes import annexes_of
 
 from .conclusions import Conclusions
 
@@ -68,10 +69,13 @@ class Listing:
             child = split_path(place)[1] if place else b""
             if child.startswith(PREFIX):
                 with contextlib.suppress(OSError), opened(self._beneath.open(place, os.O_PATH | os.O_NOFOLLOW)) as fd:
-                    if is_transit(child, os.fstat(fd)):
+                    if self._is_transit(child, os.fstat(fd)):
                         self._conclusions.found.transits.add(place)
                         return True
         return False
+
+    def _is_transit(self, child: bytes, status: os.stat_result) -> bool:
+        return is_transit(child, status) or annexes_of(self._beneath).has(child, status)
 
     def is_private(self, status: os.stat_result) -> bool:
         """Whether this is the agent's private directory, whatever its name."""
@@ -133,7 +137,7 @@ class Listing:
             child = TreePath(prefix + name)
             try:
                 # Before the ignore rules: a user's file may wait in it.
-                if directory and name.startswith(PREFIX) and is_transit(name, _lstat(name, fd)):
+                if directory and name.startswith(PREFIX) and self._is_transit(name, _lstat(name, fd)):
                     self._conclusions.found.transits.add(child)
                     self._conclusions.skip(child)
                     continue

@@ -14,7 +14,7 @@ from l2sync.store.fs.in_use import check_all_unused
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
 from l2sync.store.fs.tree_root import System
 
-from .retired_files import Mounted, is_mounted
+from .retired_files import retire_or_remove
 from .swap import PARTIAL
 
 ASIDE = PRIVATE + b"/aside"
@@ -25,14 +25,12 @@ def carry(child: bytes, directory: int, wanted: bytes, place: int) -> None:
     try:
         rename_beneath(child, directory, wanted, place, RENAME_NOREPLACE)
     except CrossDevice:
-        if is_mounted(child, directory):
-            raise Mounted from None
         check_all_unused(child, directory)
         copy = Copy(PARTIAL, place)
         copy.make(child, directory)
         rename_beneath(PARTIAL, place, wanted, place, RENAME_NOREPLACE)
         sync_file_system(place)
-        copy.remove_original(child, directory)
+        copy.remove_original(child, directory, retire_or_remove)
 
 
 def bring_aside(system: System, directory: int, child: bytes, wanted: bytes) -> None:

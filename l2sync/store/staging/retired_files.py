@@ -2,7 +2,7 @@
 
 Nobody can mount such a file any more, and a mount's source follows renames. So one later reading of the mount tables
 shows all of their mounts that are in any, and `references` finds the others. The files wait in `.l2sync/retired`, named
-after inode, size and time, so a restart forgets nothing.
+after inode, size and time, so a restart forgets nothing. In another rename domain, they wait in an annex.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import secrets
 import stat
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import cache, cached_property
 from typing import NamedTuple, TypeAlias
 
@@ -22,12 +23,15 @@ from l2sync.modtree import TreePath, name, parent
 from l2sync.store.fs.bind_mounts import all_sources
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.in_use import InUse, check_moved_unused
+from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.statx import refresh_status
+from l2sync.store.fs.transit import OtherProject, admit_all_projects
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.fs.writers import current_test
 from l2sync.store.private_area import RETIRED, RETIRED_AREA
 
+from .annexes import Annex, annexes_of, old_file_areas
 from .references import Candidate, LinkRemover, References
 from .stuck_files import stuck_files
 
@@ -52,20 +56,15 @@ class Rescue(NamedTuple):
     """Moves it to a safe place."""
 
 
-class _Retiring(NamedTuple):
+@dataclass(slots=True)
+class _Retiring:
     beneath: Beneath
     link_remover: Callable[[System], LinkRemover]
+    has_used_annex: bool = False
+    """Since the last sweep."""
 
 
 _current = ContextVar[_Retiring | None]("retiring", default=None)
-
-
-class Mounted(OSError):
-    """A file must keep its name: it is bind-mounted, and no rename takes it to the private directory."""
-
-    def __init__(self) -> None:
-        remedy = "stop its container, and mount its directory instead"
-        super().__init__(errno.EBUSY, f"it is mounted as a single file, and can't be moved to .l2sync; {remedy}")
 
 
 class MountSnapshot:
@@ -132,19 +131,6 @@ def candidate(place: TreePath, status: os.stat_result) -> Candidate:
     return Candidate(place, status, retired_name(status.st_dev, status.st_ino, stamp, secrets.token_hex(4).encode()))
 
 
-def is_mounted(child: bytes, directory: int) -> bool:
-    """Whether an open directory's child is or holds a mounted file. Slow: it reads all tables. Raises OSError."""
-    status = os.lstat(child, dir_fd=directory)
-    if stat.S_ISDIR(status.st_mode):
-        inside = b"/%b/" % _tail(_place(child, directory))
-        return any(inside in source for source in all_sources())
-    return stat.S_ISREG(status.st_mode) and MountSnapshot().has(_place(child, directory), status)
-
-
-def _place(child: bytes, directory: int) -> bytes:
-    return os.readlink(b"/proc/self/fd/%d" % directory) + b"/" + child
-
-
 @contextlib.contextmanager
 def retiring_into(beneath: Beneath) -> Iterator[None]:
     """Within the block, `retire` uses this tree's private directories."""
@@ -152,58 +138,83 @@ def retiring_into(beneath: Beneath) -> Iterator[None]:
     try:
         yield
     finally:
-        _current.reset(token)
+        try:
+            sweep_annexes()
+        finally:
+            _current.reset(token)
 
 
-def _unlink(child: bytes, directory: int) -> None:
+def unlink(child: bytes, directory: int) -> None:
+    """The plain `Remove`."""
     os.unlink(child, dir_fd=directory)
 
 
 def retire(child: bytes, directory: int, stamp: Stamp, at_once: Remove | None = None) -> None:
-    """Use this instead of unlink(2) for what has been in the tree. Raises Mounted, OSError; then it is still there.
+    """Use this instead of unlink(2) for what has been in the tree. Raises OSError; then it is still there.
 
     ``at_once``: gets the file now if it is final. Slow: that reads all tables.
     """
     status, current = os.lstat(child, dir_fd=directory), _current.get()
-    if stat.S_ISREG(status.st_mode):
-        if current is not None and _move(current, child, directory, status, stamp, at_once):
-            return
-        if status.st_nlink > 1:
-            if is_mounted(child, directory):
-                raise Mounted
-        elif not MountSnapshot().is_final(_place(child, directory), directory, stamp):
-            raise Mounted
-    (at_once or _unlink)(child, directory)
-
-
-def _move(
-    current: _Retiring, child: bytes, directory: int, status: os.stat_result, stamp: Stamp, at_once: Remove | None
-) -> bool:
-    """Returns False if the file is in another rename domain, or there is no space for the name."""
+    if not stat.S_ISREG(status.st_mode) or current is None:
+        (at_once or unlink)(child, directory)
+        return
     new = retired_name(status.st_dev, status.st_ino, stamp, secrets.token_hex(4).encode())
-    for system in current.beneath.systems:
-        try:
-            _rename_into(system, child, directory, RETIRED + b"/" + new)
-        except OSError:
-            continue
-        if status.st_nlink > 1:  # a mount goes on showing the removed name, and so protects the inode's last one
-            with contextlib.suppress(OSError), opened(system.open(RETIRED_AREA, DIRECTORY)) as area:
-                refresh_status(new, area)
-                if os.lstat(new, dir_fd=area).st_nlink > 1:
-                    current.link_remover(system).remove(new, area, status)
-        elif at_once is not None:
-            with contextlib.suppress(OSError):
-                _sweep(system, MountSnapshot(), None, new, at_once)
-        return True
-    return False
+    system = _move(current, child, directory, new)
+    if status.st_nlink > 1 and stamp_of(status) == stamp:
+        # A mount goes on showing the removed name, and so protects the inode's last one.
+        with contextlib.suppress(OSError), opened(system.open(RETIRED_AREA, DIRECTORY)) as area:
+            refresh_status(new, area)
+            if os.lstat(new, dir_fd=area).st_nlink > 1:
+                current.link_remover(system).remove(new, area, status)
+    elif at_once is not None and not isinstance(system, Annex):
+        with contextlib.suppress(OSError):
+            _sweep(system, MountSnapshot(), None, new, at_once)
 
 
-def _rename_into(system: System, child: bytes, directory: int, place: bytes) -> None:
+def retire_or_remove(child: bytes, directory: int, status: os.stat_result) -> None:
+    """Retire a file that has just been found as ``status``, or remove an empty directory. Raises OSError."""
+    if stat.S_ISDIR(status.st_mode):
+        remove_directory(child, directory)
+    else:
+        retire(child, directory, stamp_of(status))
+
+
+def remove_directory(child: bytes, directory: int) -> None:
+    """As rmdir(2). An annex is in the way only while something refers to a file in it."""
     try:
-        os.rename(child, place, src_dir_fd=directory, dst_dir_fd=system.private)
-    except FileNotFoundError:
-        os.mkdir(RETIRED, 0o700, dir_fd=system.private)
-        os.rename(child, place, src_dir_fd=directory, dst_dir_fd=system.private)
+        os.rmdir(child, dir_fd=directory)
+    except OSError as error:
+        if error.errno not in (errno.ENOTEMPTY, errno.EEXIST) or not sweep_annexes():
+            raise
+        os.rmdir(child, dir_fd=directory)
+
+
+def _move(current: _Retiring, child: bytes, directory: int, new: bytes) -> System:
+    """Move a file to the first area of retired files that a rename reaches. Raises OSError."""
+    for system in _areas(current, directory):
+        current.has_used_annex |= isinstance(system, Annex)
+        with suppress_errno(errno.EXDEV):
+            _rename_into(system, child, directory, new)
+            return system
+    raise OtherProject
+
+
+def _areas(current: _Retiring, directory: int) -> Iterator[System]:
+    """Those that a rename from an open directory may reach. An annex is made when all others have failed."""
+    device, annexes = os.fstat(directory).st_dev, annexes_of(current.beneath)
+    yield from (system for system in current.beneath.systems if system.device == device)
+    yield from (annex for annex in annexes.all() if annex.device == device)
+    yield from annexes.make_above(directory)
+
+
+def _rename_into(system: System, child: bytes, directory: int, new: bytes) -> None:
+    with contextlib.suppress(OSError):
+        os.rename(child, RETIRED + b"/" + new, src_dir_fd=directory, dst_dir_fd=system.private)
+        return
+    with opened(open_retired(system)) as area:
+        if not isinstance(system, Annex):  # a full project has no space for an annex, and must not stop a deletion
+            admit_all_projects(area)
+        os.rename(child, new, src_dir_fd=directory, dst_dir_fd=area)
 
 
 def open_retired(system: System) -> int:
@@ -216,9 +227,23 @@ def open_retired(system: System) -> int:
 def sweep(beneath: Beneath, mounts: MountSnapshot | None = None, rescue: Rescue | None = None) -> None:
     """Remove the retired files that are final, and offer the others to ``rescue``. Never raises OSError."""
     mounts = mounts or MountSnapshot()
-    for system in beneath.systems:
+    for system in old_file_areas(beneath):
         with contextlib.suppress(OSError):
             _sweep(system, mounts, rescue)
+    if rescue is None:
+        annexes_of(beneath).remove_empty()
+
+
+def sweep_annexes() -> bool:
+    """Sweep the annexes now, since users see them, if `retire` has used one. Returns whether it has."""
+    if (current := _current.get()) is None or not current.has_used_annex:
+        return False
+    current.has_used_annex, mounts, annexes = False, MountSnapshot(), annexes_of(current.beneath)
+    for annex in annexes.all():
+        with contextlib.suppress(OSError):
+            _sweep(annex, mounts, None)
+    annexes.remove_empty()
+    return True
 
 
 def _sweep(
@@ -226,7 +251,7 @@ def _sweep(
     mounts: MountSnapshot,
     rescue: Rescue | None,
     only: bytes | None = None,
-    remove: Remove = _unlink,
+    remove: Remove = unlink,
 ) -> None:
     """``only``: the name of the one file that is to be swept."""
     references, stuck, final = mounts.references(system), stuck_files(system), list[Candidate]()

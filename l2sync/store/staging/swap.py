@@ -25,7 +25,7 @@ from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path, has_copy_name
 from l2sync.store.fs import marks, selinux
-from l2sync.store.fs.copy import Copy
+from l2sync.store.fs.copy import Copy, remove_staged
 from l2sync.store.fs.copy_area import has_child, rescue_as_copy
 from l2sync.store.fs.file_guard import FileGuard
 from l2sync.store.fs.file_handle import FileHandle, same_thing
@@ -45,7 +45,7 @@ from l2sync.store.fs.transit import HIDDEN, OtherProject, Transit, join_project
 
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
-from .retired_files import is_mounted, retire, stamp_of
+from .retired_files import remove_directory, retire, retire_or_remove, stamp_of, unlink
 
 PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""
@@ -93,6 +93,8 @@ class Exchanged(NamedTuple):
     links: int
     signature: bytes
     is_intact: Callable[[bytes, int], bool]
+    is_staged: bool = True
+    """False for a file that has been in the tree before, and that the caller still needs."""
 
 
 class _Old(NamedTuple):
@@ -102,6 +104,7 @@ class _Old(NamedTuple):
     guard: FileGuard | None
     staging: int | None = None
     """Where it goes without an exchange, if its successor comes from no staging directory."""
+    is_successor_staged: bool = True
 
     def judge(self, child: bytes, directory: int) -> None:
         """Raise Raced if a name no longer has this file as it was checked, and OSError if it has nothing."""
@@ -197,7 +200,8 @@ def _move(
     staging: int | None = None,
 ) -> os.stat_result | None:
     with contextlib.nullcontext() if expected is None else _guarding(child, directory, expected) as standing:
-        if _replace(old, area, child, directory, standing and standing._replace(staging=staging), keep, freeing):
+        direct = standing and standing._replace(staging=staging, is_successor_staged=not may_be_open)
+        if _replace(old, area, child, directory, direct, keep, freeing):
             return None
         with FileHandle(old, area) as source, Transit(directory) as transit:
             hidden, copy = transit.receive(source)
@@ -205,7 +209,7 @@ def _move(
     with contextlib.suppress(OSError):  # it goes with the staging area, or stays a conflict copy
         if may_be_open:
             check_all_unused(old, area)
-        copy.remove_original(old, area)
+        copy.remove_original(old, area, retire_or_remove if may_be_open else remove_staged)
     return status
 
 
@@ -290,7 +294,8 @@ def _replace(
                 _check_moved(staged, area, old)
                 dispose(staged, area, old.status, keep, freeing)
             except (OSError, Raced):
-                exchanged = Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status), guard.is_intact)
+                before = ours.status.st_nlink, signature(ours.status)
+                exchanged = Exchanged(ours.fd, *before, guard.is_intact, old.is_successor_staged)
                 _give_back(staged, area, child, directory, exchanged)
                 raise
             return True
@@ -447,7 +452,8 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exc
     """Undo an exchange. Raises OSError; then what is left in ``area`` is a stray.
 
     A file that a user has saved over ours doesn't include the old one's last write. So each file that loses its name
-    becomes a conflict copy, and ours does if a user has opened it while it had the name.
+    becomes a conflict copy, and ours does if a user has opened it while it had the name. Else ours is retired, since it
+    may have been mounted.
     """
     status = os.fstat(ours.fd)
     with _else_stray(staged, area, child):
@@ -458,6 +464,8 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exc
             return
         if not is_ours or (stat.S_ISREG(status.st_mode) and ours.links == 1 and _was_used(staged, area, ours)):
             _put_beside(staged, area, child, directory)
+        elif stat.S_ISREG(status.st_mode) and ours.is_staged:
+            retire(staged, area, stamp_of(status), unlink)
 
 
 def _exchange_back(staged: bytes, area: int, child: bytes, directory: int, ours: os.stat_result) -> bool:
@@ -487,7 +495,7 @@ def _hold(child: bytes, area: int, held: contextlib.ExitStack) -> os.stat_result
 def _was_used(staged: bytes, area: int, ours: Exchanged) -> bool:
     """Whether our file, back in the staging area, is in use or was changed. True also if that can't be tested."""
     try:
-        if is_mounted(staged, area) or has_writer(staged, area):
+        if has_writer(staged, area):
             return True
         if without_ctime(signature(os.fstat(ours.fd))) != without_ctime(ours.signature):
             return True
@@ -517,7 +525,7 @@ def _replace_in_steps(staged: bytes, area: int, child: bytes, directory: int, ol
     _require_safe_rename(spare, refuge)
     old.judge(child, directory)
     if stat.S_ISDIR(old.status.st_mode):
-        os.rmdir(child, dir_fd=directory)
+        remove_directory(child, directory)
         return _replace(staged, area, child, directory, None, None, None)
     _require_space(spare, refuge)
     if not _move_checked(child, directory, spare, refuge, old):
@@ -616,7 +624,7 @@ def dispose(
 ) -> None:
     """Keep or remove a file that was checked, such as one that `set_aside` moved. Raises OSError."""
     if stat.S_ISDIR(status.st_mode):
-        os.rmdir(child, dir_fd=directory)
+        remove_directory(child, directory)
     elif (divert := _divert.get()) is not None and divert(child, directory, keep):
         return
     elif keep is None or not keep(child, directory):

@@ -18,7 +18,7 @@ from l2sync.store import TreeOptions
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.libc import checked, libc
 from l2sync.store.fs.write_watch import FILES, Watch
-from l2sync.store.staging import probe, references
+from l2sync.store.staging import probe, references, swap
 from l2sync.store.staging.deferred_free import LARGE
 from tests.rig.file_systems import tmpfs_over
 from tests.system.store.test_late_mounts import NAMES, assert_rescued, pair  # noqa: F401
@@ -481,3 +481,37 @@ def test_equal_inode_numbers_of_two_file_systems_are_not_confused(replica):
             assert notices(b) == []
             over_the_root(b, "chmod -R u+w .")
         assert notices(b) == []
+
+
+@pytest.mark.parametrize("mount", ["detached", "visible"])
+def test_a_new_file_that_is_mounted_just_before_its_exchange_is_undone(pair, tmp_path, mount):  # noqa: F811
+    a, b = pair
+    (a.root / "file").write_text("second")
+    with contextlib.ExitStack() as stack:
+        inside, source = [], b.root / "file"
+
+        def check_moved(*_):
+            inside.append(
+                stack.enter_context(container(source, tmp_path / "point") if mount == "visible" else detached(source))
+            )
+            raise swap.Raced
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(swap, "_check_moved", check_moved)
+            assert b.mirror(a).changed == [b"file"]
+        notices(b)
+        assert source.read_text() == "first file"
+        inside[0].write_text("of the container")
+    assert_rescued(b)
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_a_written_version_is_named_although_a_backup_has_linked_it(pair):  # noqa: F811
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        assert notices(b) == []
+        over_the_root(b, "cp -al .l2sync/versions ../backup")
+        inside.write_text("of the container")
+    assert_rescued(b)

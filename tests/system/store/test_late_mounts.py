@@ -13,12 +13,8 @@ import pytest
 
 from l2sync.base.time_units import DAY
 from l2sync.store.commit.applier import Applier
-from l2sync.store.fs.descriptor import opened
-from l2sync.store.staging.aside import carry
 from l2sync.store.staging.deferred_free import LARGE
-from l2sync.store.staging.retired_files import Mounted
 from tests.system.store.test_mounted_files import container, notices, write_keeping_size_and_time
-from tests.system.store.test_rename_domains import disks, site  # noqa: F401
 
 pytestmark = pytest.mark.root
 NAMES = ("a", "file", "z")
@@ -114,35 +110,6 @@ def test_files_without_a_mount_go_at_the_next_check(pair):
         (a.root / name).write_text(name)
     b.mirror(a)
     assert notices(b) == [] and not [*b.root.glob(".l2sync/retired/*"), *b.root.glob(".l2sync/aside/*")]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("change", ["echo second >file", "rm file"])
-@pytest.mark.parametrize("keep_ns", [0, DAY])
-def test_a_mounted_file_of_another_subvolume_stays(site, tmp_path, keep_ns, change):  # noqa: F811
-    s = site("btrfs", keep_versions_ns=keep_ns)
-    (s.here / "file").write_text("first")
-    s.sync()
-    with container(s.there / "file", tmp_path / "point") as inside:
-        subprocess.run(["sh", "-c", change], cwd=s.here, check=True)
-        assert "mount its directory" in s.b.mirror(s.a).failed[b"d/file"]
-        inside.write_text("of the container")
-    assert [file.read_text() for file in s.there.iterdir()] == ["of the container"]
-    assert not s.b.store.history.versions()
-
-
-@pytest.mark.slow
-def test_a_directory_with_a_mounted_file_is_not_copied_out_of_its_subvolume(site, tmp_path):  # noqa: F811
-    s = site("btrfs")
-    (s.there / "top/sub").mkdir(parents=True)
-    (s.there / "top/sub/file").write_text("first")
-    with opened(os.open(s.there, os.O_RDONLY)) as source, opened(os.open(s.b.root, os.O_RDONLY)) as target:
-        with container(s.there / "top/sub/file", tmp_path / "point") as inside:
-            with pytest.raises(Mounted):
-                carry(b"top", source, b"carried", target)
-            inside.write_text("of the container")
-        carry(b"top", source, b"carried", target)
-    assert (s.b.root / "carried/sub/file").read_text() == "of the container"
 
 
 def test_retired_files_go_when_they_take_much_space_and_at_a_pause(pair):
