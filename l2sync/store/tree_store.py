@@ -50,6 +50,7 @@ from .scan.stat_sweep import differing
 from .staging.annexes import annexes_of
 from .staging.free_space import margin_of
 from .staging.io_threads import IoThreads, Meanwhile
+from .staging.old_file_watches import watches_of
 from .staging.prepare import StagingResult
 from .staging.retired_files import sweep
 from .tree_access import TreeAccess
@@ -549,6 +550,8 @@ class TreeStore:
             self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
             result = self._batches.commit(beneath, key, local, last, self.options.devices)
             flag_suspects(beneath, self.index, self._scans.seen, set(result.changed))
+            if watches_of(beneath).is_crowded:
+                self._access.mounted.settle(beneath, self._versions, self._batches.former)
             applied = self.index.owners.all_portable(result.applied)
             result.applied = applied if targets.files else list(applied)
             result.failed.update(refused)

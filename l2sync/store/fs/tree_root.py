@@ -173,6 +173,8 @@ class Beneath:
         self._above: frozenset[TreePath] = frozenset()
         self.renew: Callable[[], None] | None = None
         """What `subscribe` was given, for scans to call. None: nobody tracks the mounts below this root."""
+        self.on_close: list[Callable[[], None]] = []
+        """What `close` calls."""
         self.copies_aside = False
         """Whether new conflict copies go to the copy area."""
         self.has_unscanned_copy = False
@@ -274,6 +276,8 @@ class Beneath:
     def close(self) -> None:
         """Close the root. Later calls on this object fail with EBADF."""
         self.home.close()
+        for release in self.on_close:
+            release()
 
 
 def _open_root(root: Path) -> int:

@@ -163,3 +163,5 @@ FILES = WatchGroup()
 """Writes to a file, by any of its names. Not its attributes: the agent's own links would count."""
 ONE_SHOTS = WatchGroup()
 """For one-shot watches. The events of their removal, one for each file of a batch, could overflow `FILES`."""
+OLD_FILES = WatchGroup()
+"""For the files that have left a tree. They are many, and must not use up the budget of a commit."""

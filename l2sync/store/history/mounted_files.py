@@ -17,16 +17,14 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import islice
 from typing import NamedTuple
-from weakref import WeakKeyDictionary
-
-from blake3 import blake3
+from weakref import WeakKeyDictionary, WeakSet
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import PRIVATE, InvalidPath, TreePath, name, parent, tree_path
 from l2sync.store.fs.bind_mounts import BindMount, bind_mounts, command_of
-from l2sync.store.fs.chunker import Unsettled, hash_file
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.holdings import content_digest
 from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.mount_table import source_of
 from l2sync.store.fs.open_directories import Directories
@@ -40,6 +38,7 @@ from l2sync.store.staging.annexes import NAME as ANNEX
 from l2sync.store.staging.annexes import annexes_of, old_file_areas
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
+from l2sync.store.staging.old_file_watches import watches_of
 from l2sync.store.staging.references import References
 from l2sync.store.staging.retired_files import (
     HOLDER,
@@ -107,6 +106,7 @@ class MountedFiles:
         """By the mount's id."""
         self._table: tuple[BindMount, ...] | None = None
         self._sources = WeakKeyDictionary[System, tuple[bytes, bytes]]()
+        self._settled = WeakSet[System]()
         self._has_holders = WeakKeyDictionary[System, bool]()
 
     @contextlib.contextmanager
@@ -135,16 +135,18 @@ class MountedFiles:
 
         ``former``: the paths and rows that they may have had. Those that are settled are removed.
         """
-        content, rescued = FormerContent(beneath, mounts := MountSnapshot(), former), list[bytes]()
+        content, rescued = FormerContent(self._index, beneath, mounts := MountSnapshot(), former), list[bytes]()
         paths = versions.settle(beneath, mounts, partial(content.is_intact, beneath.home))
-        touched, self._touched = self._touched, {}
+        touched = self._touched
 
         def rescue(system: System, child: bytes, directory: int, stamp: Stamp) -> None:
             inode, status = retired_inode(child), stat_beneath(directory, child)
             is_pinned = status.st_ino in mounts.references(system).pinned_inodes
             if is_pinned and touched.get(child) == status.st_ctime_ns:
                 return
-            digest = _digest(system, child, directory)  # first, so that no write falls between the two readings
+            digest = content_digest(
+                child, directory, system.xattrs
+            )  # first, so that no write falls between the two readings
             if (intact := content.is_intact(system, inode, child, directory, stamp)) and is_pinned:
                 touched[child] = status.st_ctime_ns
                 return
@@ -161,16 +163,18 @@ class MountedFiles:
             rescued.append(child)
 
         sweep(beneath, mounts, Rescue(content.is_intact, rescue))
+        pinned = set[int]()
         with contextlib.suppress(OSError):
             for system in old_file_areas(beneath):
                 (references := mounts.references(system)).forget_released()
-                self._touched |= {
-                    one: at for one, at in touched.items() if retired_inode(one) in references.pinned_inodes
-                }
-            content.note_pinned()
+                pinned.update(references.pinned_inodes)
+                content.note_pinned(system, is_first=system not in self._settled)
+                self._settled.add(system)
             if not versions.has_unsettled(mounts.references(beneath.home)):
                 former.clear()
         del former[:-_MAX_FORMER]
+        self._touched = {child: at for child, at in touched.items() if retired_inode(child) in pinned}
+        watches_of(beneath).clear(except_for=pinned)
         warnings = (stuck_files(system).warning(system.path_of(RETIRED_AREA)) for system in old_file_areas(beneath))
         self.warnings = tuple(filter(None, warnings))
         if rescued:
@@ -253,7 +257,9 @@ class MountedFiles:
     def _hold(self, beneath: Beneath, path: TreePath, child: bytes, directory: int, keep: Keep | None) -> bool:
         """Move a replaced file to the quarantine, and keep a copy as its version if that fits. Raises OSError."""
         (system, rest), status = beneath.place(path), stat_beneath(directory, child)
-        with self._new_holder(system, TreePath(rest), stamp_of(status), _digest(system, child, directory)) as fd:
+        with self._new_holder(
+            system, TreePath(rest), stamp_of(status), content_digest(child, directory, system.xattrs)
+        ) as fd:
             try:
                 rename_beneath(child, directory, name(path), fd, RENAME_NOREPLACE)
             except CrossDevice:
@@ -357,18 +363,11 @@ def _holder_name(stamp: Stamp, digest: bytes = b"") -> bytes:
     return b"mounted-%b-%d-%d%b" % (secrets.token_hex(4).encode(), *stamp, digest and b"-" + digest)
 
 
-def _digest(system: System, child: bytes, directory: int) -> bytes:
-    """The hash of a file's content, in hexadecimal; empty if it can't be read, or changes meanwhile."""
-    with contextlib.suppress(OSError, Unsettled):
-        return blake3(hash_file(child, directory, system.xattrs, wait=False).chunks).hexdigest(16).encode()
-    return b""
-
-
 def _held_digest(system: System, holder: bytes, held: _Held) -> bytes:
-    """The `_digest` of a file in the quarantine. Raises OSError."""
+    """The `content_digest` of a file in the quarantine. Raises OSError."""
     path = TreePath(b"/".join((ASIDE, holder, held.path)))
     with opened(system.open(parent(path), DIRECTORY)) as fd:
-        return _digest(system, name(path), fd)
+        return content_digest(name(path), fd, system.xattrs)
 
 
 def _written_notice(system: System, top: bytes, holder: bytes, held: _Held) -> Notice:

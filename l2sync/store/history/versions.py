@@ -52,6 +52,7 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
+from l2sync.store.staging.old_file_watches import watches_of
 from l2sync.store.staging.references import Candidate, References, relink_lock
 from l2sync.store.staging.retired_files import (
     IsIntact,
@@ -71,6 +72,7 @@ from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_s
 from .evictions import Evictions
 from .kept import AREA, Kept
 from .kept_content import KeptContent
+from .logged_content import LoggedContent
 from .opened_directories import former_access
 from .retention import Retention
 
@@ -168,9 +170,12 @@ class Versions:
             self._known = Retention(_count(beneath))
             if probed is not None:
                 since, found = self._settled_ns or time.time_ns(), dict[TreePath, Stamp]()
+                logged = LoggedContent(self._index, beneath)
                 for one in self._known:
+                    if one.place in self._unsettled:
+                        continue
                     if one.kind is Kind.FILE and (one.kept_ns >= since or one.place in probed):
-                        found[one.place] = _former_stamp(beneath, one)
+                        found[one.place] = _former_stamp(beneath, one, None if one.place in probed else logged)
                     elif one.kind is Kind.FILE and not self._was_settled:
                         found[one.place] = one.size, one.mtime_ns
                 self._unsettled, self._is_counted = found | self._unsettled, True
@@ -182,7 +187,7 @@ class Versions:
             self.recount()
             self._retention(beneath)
         written, final = dict[int, TreePath](), list[Candidate]()
-        references = mounts.references(beneath.home)
+        references, watches = mounts.references(beneath.home), watches_of(beneath)
         with contextlib.suppress(OSError):
             had_any = self.has_unsettled(references)
             for place in [place for place in self._unsettled if place not in references.postponed]:
@@ -191,8 +196,14 @@ class Versions:
                         final.append(candidate(place, status))
                 except OSError as error:
                     references.note_failure(place, error)
-            for place, _ in references.unreferenced(final):
-                del self._unsettled[place]
+            for (place, status, _), fd in references.unreferenced(final):
+                is_unwritten = references.was_pinned(place) or watches.is_unwritten(status)  # `_check` has read those
+                try:
+                    if is_unwritten or self._is_intact(beneath, place, fd, is_intact, written):
+                        watches.remove(status)
+                        del self._unsettled[place]
+                except OSError as error:
+                    references.note_failure(place, error)
             if had_any and self._is_counted and not self.has_unsettled(references):
                 self._save_time(_SETTLED)
         stuck_files(beneath.home).keep_only(AREA, self._unsettled)
@@ -216,20 +227,30 @@ class Versions:
             is_final = not is_pinned and mounts.is_final(place, fd, stamp)
             if is_final and place not in self._first_stamps and not references.was_pinned(place):
                 return status
-            first, status = self._first_stamps.setdefault(place, stamp), os.lstat(name(place), dir_fd=fd)
-            if (has_stamp := stamp_of(status) == stamp) and not is_final:
+            self._first_stamps.setdefault(place, stamp)
+            if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp and not is_final:
                 return None
-            intact = is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, first)
-            if not (has_stamp if intact is None else intact):
-                written[status.st_ino] = path
-                self._unsettled[place] = outdated_stamp(stamp) if has_stamp else stamp
-                self._remove(beneath, place, Kind.FILE)
-                self.recount()
+            if not self._is_intact(beneath, place, fd, is_intact, written):
                 return None
             self._unsettled[place] = stamp_of(status)
             return status if not is_pinned and mounts.is_final(place, fd, stamp_of(status)) else None
         del self._unsettled[place]
         return None
+
+    def _is_intact(
+        self, beneath: Beneath, place: TreePath, directory: int, is_intact: IsIntact, written: dict[int, TreePath]
+    ) -> bool:
+        """Compare an unsettled file with what was kept, and retire it if it differs. Raises OSError."""
+        stamp, status = self._unsettled[place], os.lstat(name(place), dir_fd=directory)
+        path, has_stamp = TreePath(parent(place)[len(AREA) + 1 :]), stamp_of(status) == stamp
+        intact = is_intact(path, name(place), directory, self._first_stamps.get(place, stamp))
+        if has_stamp if intact is None else intact:
+            return True
+        written[status.st_ino] = path
+        self._unsettled[place] = outdated_stamp(stamp) if has_stamp else stamp
+        self._remove(beneath, place, Kind.FILE)
+        self.recount()
+        return False
 
     def _save_time(self, key: str) -> None:
         self._settled_ns = time.time_ns()
@@ -629,13 +650,20 @@ def _cost(status: os.stat_result) -> int:
     return status.st_blocks * 512 + _EACH
 
 
-def _former_stamp(beneath: Beneath, kept: Kept) -> Stamp:
-    """The stamp of a file that was kept before the agent started; one that it lacks if it was written to since."""
-    if kept.mtime_ns > kept.kept_ns:
-        with contextlib.suppress(OSError), opened(beneath.open(kept.place, os.O_PATH)) as fd:
-            if kept.mtime_ns <= os.fstat(fd).st_ctime_ns:  # else it came with a time in the future
-                return kept.size, kept.kept_ns
-    return kept.size, kept.mtime_ns
+def _former_stamp(beneath: Beneath, kept: Kept, logged: LoggedContent | None) -> Stamp:
+    """The stamp of a file that was kept before the agent started; one that it lacks if it was written to since.
+
+    ``logged``: None if it was kept too long ago for the log.
+    """
+    stamp = kept.size, kept.mtime_ns
+    with contextlib.suppress(OSError), opened(beneath.open(parent(kept.place), DIRECTORY)) as fd:
+        ctime_ns = os.lstat(kept.id, dir_fd=fd).st_ctime_ns
+        if kept.kept_ns < kept.mtime_ns <= ctime_ns:  # else it came with a time in the future
+            return kept.size, kept.kept_ns
+        # The rename has set both times. `cp -p` gives the file an old time, so only the log shows that.
+        if logged is not None and ctime_ns > os.fstat(fd).st_mtime_ns and logged.denies(kept.path, stamp):
+            return outdated_stamp(stamp)
+    return stamp
 
 
 def _prune(place: TreePath, directories: Directories) -> None:

@@ -140,6 +140,11 @@ class Annexes:
                     self._found.pop((annex.device, annex.private_inode)).close()
                     (self._known or {}).pop(annex.identity, None)
 
+    def close(self) -> None:
+        """Close all, until they are used again: they would keep their file systems from being unmounted."""
+        for annex in self._found.values():
+            annex.close()
+
     @contextmanager
     def operation(self, index: Index) -> Iterator[None]:
         """A block, after which the annexes that are left are closed, and in the index. Raises sqlite3.Error."""
@@ -149,8 +154,7 @@ class Annexes:
         try:
             yield
         finally:
-            for annex in self._found.values():
-                annex.close()  # it would keep its file system from being unmounted
+            self.close()
         self._known |= dict.fromkeys(annex.identity for annex in self._found.values())
         if (text := b" ".join(list(self._known)[-_MAX_KNOWN:]).decode()) != saved:
             with suppress(sqlite3.OperationalError):  # a full disk; the next operation tries again
@@ -164,6 +168,7 @@ def annexes_of(beneath: Beneath) -> Annexes:
     """The annexes of a tree."""
     if (annexes := _annexes.get(beneath)) is None:
         annexes = _annexes[beneath] = Annexes(beneath)
+        beneath.on_close.append(annexes.close)
     return annexes
 
 

@@ -51,12 +51,14 @@ class _Probed:
 
     by_inode: dict[int, Probe] = field(default_factory=dict)
     by_place: dict[bytes, Probe] = field(default_factory=dict)
+    inodes: dict[bytes, int] = field(default_factory=dict)
+    """By place."""
 
     def add(self, probe: Probe, records: Iterable[Record]) -> None:
         for one in records:
             self.by_inode[one.inode] = probe
             if one.place:
-                self.by_place[one.place] = probe
+                self.by_place[one.place], self.inodes[one.place] = probe, one.inode
 
 
 class _Kept(NamedTuple):
@@ -121,6 +123,10 @@ class References:
         """The inodes that something may refer to."""
         return self._kept.pinned.by_inode.keys()
 
+    def unnoted(self) -> list[TreePath]:
+        """The places of the pinned files that have no note."""
+        return [TreePath(place) for place, inode in self._kept.pinned.inodes.items() if self.note_of(inode) is None]
+
     @cached_property
     def postponed(self) -> set[bytes]:
         """The places of pinned or stuck files that need no check this time. Each is checked before it goes."""
@@ -154,15 +160,19 @@ class References:
         for probe, some in by_probe.items():
             with probe:
                 probe.add_notes(some)
+            self._notes.pop(probe, None)
 
     def note_of(self, inode: int) -> bytes | None:
         """What an earlier `add_notes` has stored for an inode."""
         if (probe := self._kept.pinned.by_inode.get(inode) or self._kept.released.by_inode.get(inode)) is None:
             return None
+        return self._notes_of(probe).get(inode)
+
+    def _notes_of(self, probe: Probe) -> dict[int, bytes]:
         if probe not in self._notes:
             with probe:
                 self._notes[probe] = probe.notes()
-        return self._notes[probe].get(inode)
+        return self._notes[probe]
 
     def forget_released(self) -> None:
         """Remove the probes that are no longer pinned. Call this after all their files are checked."""
@@ -170,8 +180,8 @@ class References:
             with suppress(OSError), probe:
                 probe.remove()
 
-    def unreferenced(self, candidates: Iterable[Candidate]) -> Iterator[tuple[TreePath, int]]:
-        """Probe files. Yields place and open directory of those that are unchanged and that nothing refers to.
+    def unreferenced(self, candidates: Iterable[Candidate]) -> Iterator[tuple[Candidate, int]]:
+        """Probe files. Yields those that have their stamp and that nothing refers to, each with its open directory.
 
         Never raises OSError: a file that can't be probed is stuck.
         """
@@ -181,7 +191,7 @@ class References:
                     above = {parent(one.place) for one in group}
                     fds = {path: stack.enter_context(opened(self._system.open(path, DIRECTORY))) for path in above}
                     probed = self._probe([(one, fds[parent(one.place)]) for one in group])
-                    final = [(one.place, fd) for one, fd in probed if _is_unchanged(one, fd)]
+                    final = [(one, fd) for one, fd in probed if _is_unchanged(one, fd)]
                 except OSError as error:
                     final = []
                     for one in group:

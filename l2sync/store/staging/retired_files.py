@@ -22,9 +22,11 @@ from typing import NamedTuple, TypeAlias
 from l2sync.modtree import TreePath, name, parent
 from l2sync.store.fs.bind_mounts import all_sources
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.file_handle import FileHandle, same_thing
+from l2sync.store.fs.holdings import content_digest
 from l2sync.store.fs.in_use import InUse, check_moved_unused
 from l2sync.store.fs.libc import suppress_errno
-from l2sync.store.fs.openat import DIRECTORY
+from l2sync.store.fs.openat import DIRECTORY, Swapped
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.transit import OtherProject, admit_all_projects
 from l2sync.store.fs.tree_root import Beneath, System
@@ -32,6 +34,7 @@ from l2sync.store.fs.writers import current_test
 from l2sync.store.private_area import RETIRED, RETIRED_AREA
 
 from .annexes import Annex, annexes_of, old_file_areas
+from .old_file_watches import OldFileWatches, watches_of
 from .references import Candidate, LinkRemover, References
 from .stuck_files import stuck_files
 
@@ -45,6 +48,7 @@ IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool | None]
 HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)(?:-([0-9a-f]{32}))?")
 """The name of a rescued file's directory in the quarantine, with its stamp and, if it could be read, its digest."""
 _NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
+_DIGEST = re.compile(rb"-([0-9a-f]{32})[0-9a-f]{8}\Z")
 
 
 class Rescue(NamedTuple):
@@ -125,6 +129,11 @@ def retired_inode(child: bytes) -> int:
     return int(child.split(b"-")[2])
 
 
+def retired_digest(child: bytes) -> bytes | None:
+    """The digest in the name that `retire_unindexed` has given to a file; None for any other name."""
+    return match[1] if _NAME.fullmatch(child) and (match := _DIGEST.search(child)) else None
+
+
 def candidate(place: TreePath, status: os.stat_result) -> Candidate:
     """A file for a probe. If a power failure costs it its place, only a retired one may be dropped."""
     stamp = stamp_of(status) if parent(place) == RETIRED_AREA else outdated_stamp(stamp_of(status))
@@ -144,21 +153,26 @@ def retiring_into(beneath: Beneath) -> Iterator[None]:
             _current.reset(token)
 
 
-def unlink(child: bytes, directory: int) -> None:
-    """The plain `Remove`."""
+def _unlink(child: bytes, directory: int) -> None:
     os.unlink(child, dir_fd=directory)
 
 
-def retire(child: bytes, directory: int, stamp: Stamp, at_once: Remove | None = None) -> None:
+def watch_old_file(file: FileHandle) -> None:
+    """Call this for a regular file that is to be kept or retired, before its last check."""
+    if (current := _current.get()) is not None:
+        watches_of(current.beneath).add(file)
+
+
+def retire(child: bytes, directory: int, stamp: Stamp, at_once: Remove | None = None, digest: bytes = b"") -> None:
     """Use this instead of unlink(2) for what has been in the tree. Raises OSError; then it is still there.
 
-    ``at_once``: gets the file now if it is final. Slow: that reads all tables.
+    ``at_once``: gets the file now if it is final. Slow: that reads all tables. ``digest``: its `content_digest`.
     """
     status, current = os.lstat(child, dir_fd=directory), _current.get()
     if not stat.S_ISREG(status.st_mode) or current is None:
-        (at_once or unlink)(child, directory)
+        (at_once or _unlink)(child, directory)
         return
-    new = retired_name(status.st_dev, status.st_ino, stamp, secrets.token_hex(4).encode())
+    new = retired_name(status.st_dev, status.st_ino, stamp, digest + secrets.token_hex(4).encode())
     system = _move(current, child, directory, new)
     if status.st_nlink > 1 and stamp_of(status) == stamp:
         # A mount goes on showing the removed name, and so protects the inode's last one.
@@ -168,15 +182,27 @@ def retire(child: bytes, directory: int, stamp: Stamp, at_once: Remove | None = 
                 current.link_remover(system).remove(new, area, status)
     elif at_once is not None and not isinstance(system, Annex):
         with contextlib.suppress(OSError):
-            _sweep(system, MountSnapshot(), None, new, at_once)
+            _sweep(system, watches_of(current.beneath), MountSnapshot(), None, new, at_once)
+
+
+def retire_unindexed(child: bytes, directory: int, stamp: Stamp) -> None:
+    """As `retire`, for a regular file whose content the index has never had. Its name tells that instead."""
+    current = _current.get()
+    digest = b"" if current is None else content_digest(child, directory, current.beneath.home.xattrs)
+    retire(child, directory, stamp, _unlink, digest)
 
 
 def retire_or_remove(child: bytes, directory: int, status: os.stat_result) -> None:
     """Retire a file that has just been found as ``status``, or remove an empty directory. Raises OSError."""
     if stat.S_ISDIR(status.st_mode):
         remove_directory(child, directory)
-    else:
-        retire(child, directory, stamp_of(status))
+        return
+    if stat.S_ISREG(status.st_mode):
+        with FileHandle(child, directory) as file:
+            watch_old_file(file)
+            if not same_thing(os.fstat(file.fd), status):
+                raise Swapped(os.fsdecode(child))
+    retire(child, directory, stamp_of(status))
 
 
 def remove_directory(child: bytes, directory: int) -> None:
@@ -225,11 +251,14 @@ def open_retired(system: System) -> int:
 
 
 def sweep(beneath: Beneath, mounts: MountSnapshot | None = None, rescue: Rescue | None = None) -> None:
-    """Remove the retired files that are final, and offer the others to ``rescue``. Never raises OSError."""
+    """Remove the retired files that are final, and offer the others to ``rescue``. Never raises OSError.
+
+    Without ``rescue``, those stay that would have to be read.
+    """
     mounts = mounts or MountSnapshot()
     for system in old_file_areas(beneath):
         with contextlib.suppress(OSError):
-            _sweep(system, mounts, rescue)
+            _sweep(system, watches_of(beneath), mounts, rescue)
     if rescue is None:
         annexes_of(beneath).remove_empty()
 
@@ -241,17 +270,18 @@ def sweep_annexes() -> bool:
     current.has_used_annex, mounts, annexes = False, MountSnapshot(), annexes_of(current.beneath)
     for annex in annexes.all():
         with contextlib.suppress(OSError):
-            _sweep(annex, mounts, None)
+            _sweep(annex, watches_of(current.beneath), mounts, None)
     annexes.remove_empty()
     return True
 
 
 def _sweep(
     system: System,
+    watches: OldFileWatches,
     mounts: MountSnapshot,
     rescue: Rescue | None,
     only: bytes | None = None,
-    remove: Remove = unlink,
+    remove: Remove = _unlink,
 ) -> None:
     """``only``: the name of the one file that is to be swept."""
     references, stuck, final = mounts.references(system), stuck_files(system), list[Candidate]()
@@ -270,7 +300,10 @@ def _sweep(
             if (place := TreePath(RETIRED_AREA + b"/" + child)) in postponed:
                 continue
             try:
-                if references.is_pinned(place, status := os.lstat(child, dir_fd=fd)):
+                status = os.lstat(child, dir_fd=fd)
+                if rescue is None and not watches.is_unwritten(status):
+                    continue
+                if references.is_pinned(place, status):
                     if stamp_of(status) == stamp:
                         continue
                 elif mounts.is_final(place, fd, stamp) and (
@@ -284,9 +317,18 @@ def _sweep(
                     stuck.note_success(place)
             except OSError as error:
                 references.note_failure(place, error)
-    for place, directory in references.unreferenced(final):
+    for (place, status, _), fd in references.unreferenced(final):
+        child, stamp = name(place), stamp_of(status)
         try:
-            remove(name(place), directory)
+            if watches.is_unwritten(status) or references.was_pinned(place):
+                is_intact = True
+            elif rescue is None:
+                continue
+            elif not (is_intact := rescue.is_intact(system, retired_inode(child), child, fd, stamp) is not False):
+                rescue.move(system, child, fd, outdated_stamp(stamp))
+            if is_intact:
+                watches.remove(status)
+                remove(child, fd)
         except OSError as error:
             stuck.add(place, error)
 

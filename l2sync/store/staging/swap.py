@@ -45,7 +45,7 @@ from l2sync.store.fs.transit import HIDDEN, OtherProject, Transit, join_project
 
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
-from .retired_files import remove_directory, retire, retire_or_remove, stamp_of, unlink
+from .retired_files import remove_directory, retire, retire_or_remove, retire_unindexed, stamp_of, watch_old_file
 
 PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""
@@ -130,6 +130,7 @@ def _guarding(child: bytes, directory: int, expected: os.stat_result) -> Iterato
     with file:  # closed early: NFS and FUSE give a hidden name to a replaced file that is open
         if not same_thing(file.status, expected):
             raise Raced
+        watch_old_file(file)
         guard = FileGuard(file)
     with guard:
         if (check := _check_content.get()) is not None and not check(child, directory, expected):
@@ -462,10 +463,13 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exc
         except FileNotFoundError:  # a user has moved or deleted our file
             _return(staged, area, child, directory)
             return
+        if is_ours and (is_retired := stat.S_ISREG(status.st_mode) and ours.is_staged):
+            with FileHandle(staged, area) as file:
+                watch_old_file(file)
         if not is_ours or (stat.S_ISREG(status.st_mode) and ours.links == 1 and _was_used(staged, area, ours)):
             _put_beside(staged, area, child, directory)
-        elif stat.S_ISREG(status.st_mode) and ours.is_staged:
-            retire(staged, area, stamp_of(status), unlink)
+        elif is_retired:
+            retire_unindexed(staged, area, stamp_of(status))
 
 
 def _exchange_back(staged: bytes, area: int, child: bytes, directory: int, ours: os.stat_result) -> bool:

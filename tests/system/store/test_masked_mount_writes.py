@@ -1,0 +1,149 @@
+"""Writes that keep an old file's size and time, through a mount that has ended by the next check."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+
+import pytest
+
+from l2sync.base.time_units import DAY
+from l2sync.store.commit.applier import Applier
+from l2sync.store.fs import write_watch
+from l2sync.store.history import former_content
+from l2sync.store.staging import swap
+from l2sync.store.staging.deferred_free import LARGE
+from tests.system.store.test_invisible_mounts import Killed, detached, left_over, rescued_text, restart
+from tests.system.store.test_late_mounts import NAMES, pair  # noqa: F401
+from tests.system.store.test_mounted_files import notices, write_keeping_size_and_time
+
+pytestmark = pytest.mark.root
+
+
+@pytest.fixture
+def reads(monkeypatch):
+    found, real = [], former_content.read_again
+    monkeypatch.setattr(former_content, "read_again", lambda *one, **more: found.append(one) or real(*one, **more))
+    return found
+
+
+def limit_watches(monkeypatch, count):
+    budget, excess = write_watch.WatchGroup.budget.fget, write_watch.OLD_FILES.budget - count
+    reduced = property(lambda group: max(budget(group) - excess * (group is write_watch.OLD_FILES), 0))
+    monkeypatch.setattr(write_watch.WatchGroup, "budget", reduced)
+
+
+@pytest.mark.parametrize("then", ["check", "pause", "restart", "restart and check", "no watch"])
+@pytest.mark.parametrize("names", [("file",), NAMES], ids=["alone", "among others"])
+@pytest.mark.parametrize("change", ["edit", "deletion"])
+def test_the_write_is_kept(pair, monkeypatch, change, names, then):  # noqa: F811
+    a, b = pair
+    if then == "no watch":
+        limit_watches(monkeypatch, 0)
+    with detached(b.root / "file") as inside:
+        for name in names:
+            (a.root / name).write_text("second") if change == "edit" else (a.root / name).unlink()
+        b.mirror(a)
+        if then == "restart and check":
+            restart(b)
+            assert notices(b) == []
+            b.store.index.execute("DELETE FROM undo_log")
+        write_keeping_size_and_time(inside, "other file")
+    if then == "pause":
+        b.store.pause(0)
+        b.store.pause(None)
+    elif then.startswith("restart"):
+        restart(b)
+    assert rescued_text(b) == "other file" and notices(b)[0][0].startswith("file is replaced")
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_a_version_that_gets_an_older_file_while_the_agent_is_stopped(pair):  # noqa: F811
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        time.sleep(0.02)  # file times have a coarse clock
+        inside.write_text("of the container")
+        os.utime(inside, (5, 5))
+    restart(b)
+    assert rescued_text(b) == "of the container"
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_the_write_to_a_file_that_a_restore_has_replaced(pair):  # noqa: F811
+    a, b = pair
+    (a.root / "file").write_text("second")
+    b.mirror(a)
+    assert notices(b) == []
+    (b.root / "file").write_text("not scanned")
+    with detached(b.root / "file") as inside:
+        b.store.history.restore(b"file", None)
+        write_keeping_size_and_time(inside, "NOT SCANNED")
+    assert rescued_text(b) == "NOT SCANNED"
+
+
+def test_the_write_to_a_new_file_whose_exchange_was_undone(pair, monkeypatch):  # noqa: F811
+    a, b = pair
+    (a.root / "file").write_text("second")
+    with contextlib.ExitStack() as stack:
+        inside = []
+
+        def check_moved(*_):
+            inside.append(stack.enter_context(detached(b.root / "file")))
+            raise swap.Raced
+
+        monkeypatch.setattr(swap, "_check_moved", check_moved)
+        assert b.mirror(a).changed == [b"file"]
+        write_keeping_size_and_time(inside[0], "SECOND")
+    restart(b)
+    assert rescued_text(b) == "SECOND"
+
+
+def test_the_write_after_a_commit_that_was_killed(pair):  # noqa: F811
+    def killed(*_, **__):
+        raise Killed
+
+    a, b = pair
+    (a.root / "file").write_text("second")
+    with detached(b.root / "file") as inside:
+        with pytest.MonkeyPatch.context() as patch, pytest.raises(Killed):
+            patch.setattr(Applier, "_signed", killed)
+            b.mirror(a)
+        write_keeping_size_and_time(inside, "other file")
+    (b.root / "file").write_text("a user's")
+    restart(b)
+    assert rescued_text(b) == "other file"
+
+
+def test_files_of_one_size_and_time_are_not_confused_after_a_restart(pair):  # noqa: F811
+    a, b = pair
+    for content in ("first", "second"):
+        for number in range(10):
+            (file := a.root / str(number)).write_text(f"{content} {number}")
+            os.utime(file, (5, 5))
+        b.mirror(a)
+    restart(b)
+    assert notices(b) == [] and not left_over(b)
+
+
+def test_no_old_file_is_read_that_could_be_watched(pair, monkeypatch, reads):  # noqa: F811
+    a, b = pair
+    limit_watches(monkeypatch, 700)
+    for content in range(5):
+        for number in range(300):
+            (a.root / str(number)).write_text("x" * content)
+        b.mirror(a)
+    assert notices(b) == [] and not left_over(b) and not reads and write_watch.OLD_FILES.budget == 700
+
+
+def test_a_large_file_is_watched_beyond_the_budget(pair, monkeypatch, reads):  # noqa: F811
+    a, b = pair
+    os.truncate(a.root / "file", LARGE // 2)
+    b.mirror(a)
+    notices(b)
+    limit_watches(monkeypatch, 0)
+    (a.root / "file").unlink()
+    b.mirror(a)
+    assert notices(b) == [] and not left_over(b) and not reads
