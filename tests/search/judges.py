@@ -400,7 +400,16 @@ class Order(Judge):
             self._older.update(dict.fromkeys(pointers, older))
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
-        self.check_all(case for pointer in arrived for case in self._cases(host, pointer))
+        pointers = (act for act in arrived if not self._is_restricted_rival(act, changes))
+        self.check_all(case for pointer in pointers for case in self._cases(host, pointer))
+
+    def _is_restricted_rival(self, pointer: Act, changes: list[Change]) -> bool:
+        """Whether a pointer only seems to have arrived: a concurrent file has won, and equals it once restricted."""
+        before, after = next((old, new) for path, old, new in changes if path == pointer.path)
+        if before is None or after is None or not before.mode & 0o077 or after.mode != before.mode & 0o700:
+            return False
+        rivals = (act.after for act in self.record.by_path[pointer.path] if act.is_concurrent(pointer))
+        return same_content(before, after) and before.mtime_ns == after.mtime_ns and before in rivals
 
     def _cases(self, host: Host, pointer: Act) -> Iterator[Case]:
         shown, unclosed = self.record.disks[pointer.host].shown, self.world.hosts[pointer.host].open_paths()
