@@ -27,7 +27,7 @@ from .fs.tree_root import Beneath, System
 from .history.opened_directories import note_openings
 from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
-from .index.index import Index, Row
+from .index.index import Index
 from .index.journal import Noted
 from .recovery.interrupted_commits import InterruptedCommits
 from .root.mounts import clean
@@ -88,8 +88,6 @@ class Batches:
         """Removes the files that commits replace."""
         self.interrupted = InterruptedCommits(index, versions)
         """The commits that ended half-way."""
-        self.former: list[tuple[TreePath, Row]] = []
-        """The rows that recent commits have replaced. They tell a retired file's path and content."""
         self._unswept_bytes = 0
         self.arrivals = OwnArrivals()
         self.threads: IoThreads | None = None
@@ -202,8 +200,10 @@ class Batches:
                     unplaced,
                     self.restrictions,
                 )
-                result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
-            self.former += applier.known.items()
+                try:
+                    result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
+                finally:
+                    self._versions.former.add(applier.known.items())
             refreshed = applier.refreshed
             if tick := beneath.long_tick:
                 records = records._replace(signatures=[flag_if_racy(sig, started, tick) for sig in records.signatures])

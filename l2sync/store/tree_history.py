@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 
 from l2sync.modtree import Entry, TreePath
 
 from .fs.tree_root import Beneath
+from .history.former_content import remember
 from .history.kept import Kept
 from .history.kept_content import WantedChunk
 from .history.resolve_conflict import Resolver, Settled
@@ -17,6 +19,7 @@ from .history.unindexed_files import unindexed_file
 from .history.versions import Versions, kept_copies_of, kept_versions
 from .index.index import Index
 from .root.privileges import Privileges
+from .staging.swap import remembering
 from .tree_access import TreeAccess
 
 
@@ -42,6 +45,14 @@ class TreeHistory:
         self._trust = trust
         self._node_name = node_name
 
+    @contextmanager
+    def _replacing(self) -> Iterator[Beneath]:
+        with (
+            self._access.replacing() as beneath,
+            remembering(partial(remember, self._index, self._versions.former, beneath.home)),
+        ):
+            yield beneath
+
     def versions(self, under: TreePath | None = None) -> list[Kept]:
         """The kept versions (of a path, its conflict copies and all below it), oldest first.
 
@@ -57,7 +68,7 @@ class TreeHistory:
 
         Raises CannotRestore, Paused.
         """
-        with self._access.replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
+        with self._replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
             return restore(beneath, self._index, keeping, wanted(beneath, path, version), self._trust, absent)
 
     def restore(self, path: TreePath, version: bytes | None) -> tuple[list[TreePath], dict[TreePath, str]]:
@@ -73,7 +84,7 @@ class TreeHistory:
         gone = set(paths)
         if not gone:
             return RestoreResult(), []
-        with self._access.replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
+        with self._replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
             return restore_missing(beneath, self._index, keeping, gone, self._trust, absent)
 
     def give_back(self, paths: Iterable[TreePath]) -> tuple[list[TreePath], list[TreePath]]:
@@ -120,7 +131,7 @@ class TreeHistory:
 
     @contextmanager
     def _resolver(self) -> Iterator[Resolver]:
-        with self._access.replacing() as beneath, self._versions.keeping(beneath, ()) as keeping:
+        with self._replacing() as beneath, self._versions.keeping(beneath, ()) as keeping:
             # Other nodes' deletions are kept for some minutes even if no versions are. A user who resolves a conflict
             # has seen what goes. So `brief` keeps a losing version only if the versions belong to several users.
             yield Resolver(beneath, self._index, keeping, self._node_name, brief=self._versions.brief)

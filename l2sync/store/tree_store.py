@@ -21,6 +21,7 @@ from .commit.outcomes import CommitResult
 from .commit.read_chunks import read_chunks
 from .commit.unclosed_directories import UnclosedDirectories
 from .fs.tree_root import Beneath
+from .fs.usable_space import usable_space
 from .history.ancestor_records import RecordWriter
 from .history.mounted_files import Notice
 from .history.opened_directories import forget_openings
@@ -158,8 +159,8 @@ class TreeStore:
 
     def _relieve(self, beneath: Beneath) -> None:
         """The file system is full: free what is kept only for a while."""
-        sweep(beneath)
         self._batches.reservations.free_caches(beneath, self.room[1], BALLAST_SIZE)
+        self._access.mounted.free_space(beneath, self._versions.former)
         self._batches.spares.clear()
         self.hashing.busy.clear()
 
@@ -250,10 +251,13 @@ class TreeStore:
                     self._databases.check(beneath)
                     if not self._mounts.view.crossed:
                         with annexes_of(beneath).operation(self.index):
-                            self._access.mounted.settle(beneath, self._versions, self._batches.former)
+                            self._access.mounted.settle(beneath, self._versions)
                 if self._mounts.view.crossed:
                     with self._access.trusted() as beneath:  # entering the tree opens its other file systems
-                        self._access.mounted.settle(beneath, self._versions, self._batches.former)
+                        for system in beneath.systems[1:]:
+                            with suppress(OSError):
+                                restore_ballast(system, usable_space(os.fstatvfs(system.fd)))
+                        self._access.mounted.settle(beneath, self._versions)
         except Paused as paused:
             self.hashing.clear()  # its descriptors would keep the file system from being unmounted
             self.held = paused.held
@@ -551,7 +555,7 @@ class TreeStore:
             result = self._batches.commit(beneath, key, local, last, self.options.devices)
             flag_suspects(beneath, self.index, self._scans.seen, set(result.changed))
             if watches_of(beneath).is_crowded:
-                self._access.mounted.settle(beneath, self._versions, self._batches.former)
+                self._access.mounted.settle(beneath, self._versions)
             applied = self.index.owners.all_portable(result.applied)
             result.applied = applied if targets.files else list(applied)
             result.failed.update(refused)

@@ -14,7 +14,7 @@ import secrets
 import shutil
 import stat
 from collections.abc import Iterator
-from functools import partial
+from functools import cache, partial
 from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary, WeakSet
@@ -29,13 +29,14 @@ from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.mount_table import source_of
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, stat_beneath
-from l2sync.store.fs.stat import signature
+from l2sync.store.fs.stat import signature, signed_inode
 from l2sync.store.fs.transit import admit_all_projects, domain_of
 from l2sync.store.fs.tree_root import Beneath, System
-from l2sync.store.index.index import Index, Row
+from l2sync.store.index.former_rows import FormerRows
+from l2sync.store.index.index import Index
 from l2sync.store.private_area import RETIRED_AREA
 from l2sync.store.staging.annexes import NAME as ANNEX
-from l2sync.store.staging.annexes import annexes_of, old_file_areas
+from l2sync.store.staging.annexes import Annex, annexes_of, old_file_areas
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
 from l2sync.store.staging.old_file_watches import watches_of
@@ -59,8 +60,6 @@ from .kept import AREA as VERSIONS
 from .versions import Versions
 
 _MAX_MOUNTS = 1024
-_MAX_FORMER = 10_000
-"""Rows that are remembered beyond a check, for kept files that it could not settle."""
 
 
 class Notice(NamedTuple):
@@ -130,12 +129,14 @@ class MountedFiles:
             yield
         self.check(beneath)
 
-    def settle(self, beneath: Beneath, versions: Versions, former: list[tuple[TreePath, Row]]) -> None:
-        """Remove the retired files, or move them to the quarantine, and then `check`. Never raises OSError.
+    def free_space(self, beneath: Beneath, former: FormerRows) -> None:
+        """Remove the retired files that are final, and leave the others to `settle`. Never raises OSError."""
+        content = FormerContent(beneath, mounts := MountSnapshot(), former)
+        sweep(beneath, mounts, Rescue(content.is_intact, lambda *_: None))
 
-        ``former``: the paths and rows that they may have had. Those that are settled are removed.
-        """
-        content, rescued = FormerContent(self._index, beneath, mounts := MountSnapshot(), former), list[bytes]()
+    def settle(self, beneath: Beneath, versions: Versions) -> None:
+        """Remove the retired files, or move them to the quarantine, and then `check`. Never raises OSError."""
+        content, rescued = FormerContent(beneath, mounts := MountSnapshot(), versions.former), list[bytes]()
         paths = versions.settle(beneath, mounts, partial(content.is_intact, beneath.home))
         touched = self._touched
 
@@ -144,9 +145,9 @@ class MountedFiles:
             is_pinned = status.st_ino in mounts.references(system).pinned_inodes
             if is_pinned and touched.get(child) == status.st_ctime_ns:
                 return
-            digest = content_digest(
-                child, directory, system.xattrs
-            )  # first, so that no write falls between the two readings
+            # First, so that no write falls between the two readings.
+            digest = content_digest(child, directory, system.xattrs)
+            path = paths.get(inode) or content.path_of(system, inode, stamp) or b"inode-%d" % inode
             if (intact := content.is_intact(system, inode, child, directory, stamp)) and is_pinned:
                 touched[child] = status.st_ctime_ns
                 return
@@ -154,8 +155,7 @@ class MountedFiles:
                 stamp = stamp_of(status)  # so `check` removes it, unless it is mounted
             elif intact is not None or stamp_of(status) != stamp:
                 stamp = outdated_stamp(stamp)  # the writer may yet restore the time
-            path = paths.get(inode) or content.path_of(system, inode) or b"inode-%d" % inode
-            rest = TreePath(path.removeprefix(system.top + b"/"))
+            rest = TreePath(path.removeprefix(_prefix(system)))
             with self._new_holder(system, rest, stamp, digest) as fd:
                 if domain_of(fd) != domain_of(directory):
                     admit_all_projects(fd)
@@ -163,23 +163,37 @@ class MountedFiles:
             rescued.append(child)
 
         sweep(beneath, mounts, Rescue(content.is_intact, rescue))
-        pinned = set[int]()
-        with contextlib.suppress(OSError):
-            for system in old_file_areas(beneath):
-                (references := mounts.references(system)).forget_released()
-                pinned.update(references.pinned_inodes)
-                content.note_pinned(system, is_first=system not in self._settled)
-                self._settled.add(system)
-            if not versions.has_unsettled(mounts.references(beneath.home)):
-                former.clear()
-        del former[:-_MAX_FORMER]
-        self._touched = {child: at for child, at in touched.items() if retired_inode(child) in pinned}
-        watches_of(beneath).clear(except_for=pinned)
+        self._forget_settled(beneath, versions, mounts, content)
         warnings = (stuck_files(system).warning(system.path_of(RETIRED_AREA)) for system in old_file_areas(beneath))
         self.warnings = tuple(filter(None, warnings))
         if rescued:
             self._refresh(beneath, fully=True)
         self.check(beneath)
+
+    def _forget_settled(
+        self, beneath: Beneath, versions: Versions, mounts: MountSnapshot, content: FormerContent
+    ) -> None:
+        """Drop the probes, rows and watches that no old file needs any more."""
+        pinned, stuck, is_complete = set[int](), set[int](), False
+        for system in (systems := old_file_areas(beneath)):
+            files = stuck_files(system)
+            stuck.update(
+                retired_inode(name(TreePath(one))) for one in files.below(RETIRED_AREA) if not files.is_for_good(one)
+            )
+        with contextlib.suppress(OSError):
+            for system in systems:
+                (references := mounts.references(system)).forget_released()
+                pinned.update(references.pinned_inodes)
+                content.note_pinned(system, is_first=system not in self._settled)
+                self._settled.add(system)
+            is_complete = not stuck and not versions.has_unsettled(mounts.references(beneath.home))
+        if is_complete:
+            versions.former.clear()
+        else:
+            paths, inodes = cache(partial(versions.unsettled_paths, stuck_files(beneath.home))), stuck | pinned
+            versions.former.trim(lambda path, row: path in paths() or signed_inode(row.signature) in inodes)
+        self._touched = {child: at for child, at in self._touched.items() if retired_inode(child) in pinned}
+        watches_of(beneath).clear(except_for=stuck | pinned)
 
     def check(self, beneath: Beneath) -> None:
         """Set `notices`, and remove replaced files that are no longer mounted, and unchanged. Never raises OSError."""
@@ -229,13 +243,13 @@ class MountedFiles:
             for mount in table:
                 # A file that was mounted onto itself takes its mount point along, and the path shows the new file.
                 if mount.device == device and mount.source.startswith(prefix) and PRIVATE + b"/" not in mount.point:
-                    yield mount, system.top + b"/" if system.nested else b"", mount.source[len(prefix) :]
+                    yield mount, _prefix(system), mount.source[len(prefix) :]
 
     def _resolve(self, mount: BindMount, top: bytes, rest: bytes, directories: Directories) -> _Mounted | None:
         """What a mount shows; None if that is nothing that the tree has synced."""
         known = self._mounted.get(mount.id)
         if annex := ANNEX.search(rest):
-            top, rest = top + rest[: annex.start()], PRIVATE + rest[annex.end() :]
+            top, rest = b"", PRIVATE + rest[annex.end() :]
         with contextlib.suppress(InvalidPath):
             holder, _, below = rest.removeprefix(ASIDE + b"/").partition(b"/")
             if rest.startswith(ASIDE + b"/") and HOLDER.fullmatch(holder):
@@ -295,14 +309,14 @@ class MountedFiles:
                 if held is not None and not is_mounted and (held.status.st_nlink > 1 or not _is_written(held, match)):
                     is_mounted = mounts.has(holder, held.status)
                     held = _held(system, holder)  # a mount may have written to it, and ended
-                top, inode, is_synced = system.top + b"/" if system.nested else b"", None, False
+                top, inode, is_synced = _prefix(system), None, False
                 if held is not None:
                     inode = held.status.st_dev, held.status.st_ino
                     if held.status.st_nlink > 1:
                         self._linked[inode] = TreePath(top + held.path)
                         is_synced = bool(self._names_in_tree(beneath, inode))
                 if held is not None and _is_written(held, match) and not is_synced:
-                    yield _written_notice(system, top, holder, held)
+                    yield _written_notice(system, holder, held)
                 elif (
                     is_mounted
                     or self._is_mounted(holder, inode)
@@ -319,7 +333,7 @@ class MountedFiles:
                 elif digest:  # `cp -p` and mmap(2) can keep size and time
                     marked = _holder_name(outdated_stamp(stamp_of(held.status)))  # so that it isn't read again
                     rename_beneath(holder, aside, marked, aside, RENAME_NOREPLACE)
-                    yield _written_notice(system, top, marked, held)
+                    yield _written_notice(system, marked, held)
 
     def _is_mounted(self, holder: bytes, inode: tuple[int, int] | None = None) -> bool:
         """``inode``: of the held file. A mount of a name that a local user has removed shows no holder."""
@@ -370,10 +384,15 @@ def _held_digest(system: System, holder: bytes, held: _Held) -> bytes:
         return content_digest(name(path), fd, system.xattrs)
 
 
-def _written_notice(system: System, top: bytes, holder: bytes, held: _Held) -> Notice:
+def _prefix(system: System) -> bytes:
+    """What the paths in a file system's quarantine leave out. An annex has whole ones, since its top may be renamed."""
+    return system.top + b"/" if system.nested and not isinstance(system, Annex) else b""
+
+
+def _written_notice(system: System, holder: bytes, held: _Held) -> Notice:
     place = display_path(system.path_of(b"/".join((ASIDE, holder, held.path))))
     text = f"replaced here, but the old file was written to through a mount; merge and remove {place}"
-    return Notice(TreePath(top + held.path), text, True)
+    return Notice(TreePath(_prefix(system) + held.path), text, True)
 
 
 def _inode(status: os.stat_result | None) -> tuple[int, int] | None:

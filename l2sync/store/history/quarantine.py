@@ -25,7 +25,6 @@ from l2sync.store.fs.openat import (
 from l2sync.store.fs.transit import OtherProject, Transit, is_transit, join_project, remove_own, remove_transit
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.root.root_guard import pausing
-from l2sync.store.staging.annexes import NAME as ANNEX
 from l2sync.store.staging.annexes import annexes_of
 from l2sync.store.staging.aside import bring_aside, carry, make_directories, new_place, open_directory
 from l2sync.store.staging.swap import put_back
@@ -130,11 +129,8 @@ def clear_transit(
     What came out of the tree is offered to ``dispose``, and else goes to the quarantine. Raises OSError.
     """
     system, child = beneath.system(path), last_name(path)
-    if ANNEX.fullmatch(child):
-        annexes_of(beneath).adopt(path, directory)
-        return
     with opened(open_beneath(directory, child, DIRECTORY)) as transit:
-        if not is_transit(child, os.fstat(transit)):
+        if annexes_of(beneath).adopt(path, transit) or not is_transit(child, os.fstat(transit)):
             return
         # First, since it fails in a read-only snapshot: each scan would copy what is in it again.
         set_time(transit, 0)

@@ -46,9 +46,18 @@ from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.marks import holds_stray
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, Swapped, rename_beneath, sync_file_system
-from l2sync.store.fs.stat import kind_of, signature, signed_mtime, signed_owner, signed_size, without_ctime
+from l2sync.store.fs.stat import (
+    kind_of,
+    signature,
+    signed_inode,
+    signed_mtime,
+    signed_owner,
+    signed_size,
+    without_ctime,
+)
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
+from l2sync.store.index.former_rows import FormerRows
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
@@ -66,13 +75,13 @@ from l2sync.store.staging.retired_files import (
     stamp_of,
     sweep,
 )
-from l2sync.store.staging.stuck_files import stuck_files
+from l2sync.store.staging.stuck_files import StuckFiles, stuck_files
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions
+from .former_content import signed_stamp
 from .kept import AREA, Kept
 from .kept_content import KeptContent
-from .logged_content import LoggedContent
 from .opened_directories import former_access
 from .retention import Retention
 
@@ -103,6 +112,8 @@ class Versions:
 
     def __init__(self, index: Index, keep_ns: int, most: int, deleted_ns: int = 0) -> None:
         self._index = index
+        self.former = FormerRows(index)
+        """Of the files that are kept or retired, and not yet settled."""
         self.records = RecordWriter()
         self.keep_ns = keep_ns
         self.deleted_ns = deleted_ns
@@ -123,6 +134,10 @@ class Versions:
     def has_unsettled(self, references: References) -> bool:
         """Whether a bind mount may still write to a kept file that no probe names. Raises OSError."""
         return not self._unsettled.keys() <= references.pinned_places
+
+    def unsettled_paths(self, stuck: StuckFiles) -> set[bytes]:
+        """The paths of the kept files that are yet to be compared with their former rows."""
+        return {parent(place)[len(AREA) + 1 :] for place in self._unsettled if not stuck.is_for_good(place)}
 
     @property
     def brief(self) -> bool:
@@ -170,12 +185,10 @@ class Versions:
             self._known = Retention(_count(beneath))
             if probed is not None:
                 since, found = self._settled_ns or time.time_ns(), dict[TreePath, Stamp]()
-                logged = LoggedContent(self._index, beneath)
+                stamps = {(path, signed_inode(row.signature)): signed_stamp(row) for path, row in self.former.rows}
                 for one in self._known:
-                    if one.place in self._unsettled:
-                        continue
                     if one.kind is Kind.FILE and (one.kept_ns >= since or one.place in probed):
-                        found[one.place] = _former_stamp(beneath, one, None if one.place in probed else logged)
+                        found[one.place] = _former_stamp(beneath, one, stamps)
                     elif one.kind is Kind.FILE and not self._was_settled:
                         found[one.place] = one.size, one.mtime_ns
                 self._unsettled, self._is_counted = found | self._unsettled, True
@@ -197,9 +210,9 @@ class Versions:
                 except OSError as error:
                     references.note_failure(place, error)
             for (place, status, _), fd in references.unreferenced(final):
-                is_unwritten = references.was_pinned(place) or watches.is_unwritten(status)  # `_check` has read those
+                is_known = references.was_pinned(place) or watches.is_unbroken(status)  # `_check` reads the released
                 try:
-                    if is_unwritten or self._is_intact(beneath, place, fd, is_intact, written):
+                    if is_known or self._is_intact(beneath, place, fd, is_intact, written):
                         watches.remove(status)
                         del self._unsettled[place]
                 except OSError as error:
@@ -226,6 +239,8 @@ class Versions:
                 return None
             is_final = not is_pinned and mounts.is_final(place, fd, stamp)
             if is_final and place not in self._first_stamps and not references.was_pinned(place):
+                return status
+            if is_final and watches_of(beneath).is_unbroken(status):
                 return status
             self._first_stamps.setdefault(place, stamp)
             if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp and not is_final:
@@ -650,20 +665,17 @@ def _cost(status: os.stat_result) -> int:
     return status.st_blocks * 512 + _EACH
 
 
-def _former_stamp(beneath: Beneath, kept: Kept, logged: LoggedContent | None) -> Stamp:
+def _former_stamp(beneath: Beneath, kept: Kept, stamps: Mapping[tuple[TreePath, int], Stamp]) -> Stamp:
     """The stamp of a file that was kept before the agent started; one that it lacks if it was written to since.
 
-    ``logged``: None if it was kept too long ago for the log.
+    ``stamps``: those that are known, by path and inode.
     """
-    stamp = kept.size, kept.mtime_ns
-    with contextlib.suppress(OSError), opened(beneath.open(parent(kept.place), DIRECTORY)) as fd:
-        ctime_ns = os.lstat(kept.id, dir_fd=fd).st_ctime_ns
-        if kept.kept_ns < kept.mtime_ns <= ctime_ns:  # else it came with a time in the future
+    with contextlib.suppress(OSError), opened(beneath.open(kept.place, os.O_PATH)) as fd:
+        if (stamp := stamps.get((kept.path, (status := os.fstat(fd)).st_ino))) is not None:
+            return stamp
+        if kept.kept_ns < kept.mtime_ns <= status.st_ctime_ns:  # else it came with a time in the future
             return kept.size, kept.kept_ns
-        # The rename has set both times. `cp -p` gives the file an old time, so only the log shows that.
-        if logged is not None and ctime_ns > os.fstat(fd).st_mtime_ns and logged.denies(kept.path, stamp):
-            return outdated_stamp(stamp)
-    return stamp
+    return kept.size, kept.mtime_ns
 
 
 def _prune(place: TreePath, directories: Directories) -> None:

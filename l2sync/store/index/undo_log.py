@@ -10,7 +10,7 @@ import sqlite3
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from enum import IntEnum
 from itertools import compress
 from typing import NamedTuple
@@ -41,7 +41,6 @@ _BUSY = 16
 _TRIM_EACH_MS = 3_600_000
 _FILLING = "undo_log_filling"
 _PART = "undo_log_part"
-_NEWEST_FIRST = "SELECT number, at_ms, kind, record FROM undo_log ORDER BY number DESC"
 _TABLE = """CREATE TABLE IF NOT EXISTS undo_log(number INTEGER PRIMARY KEY, at_ms INTEGER NOT NULL,
     outbox INTEGER NOT NULL, kind INTEGER NOT NULL, record BLOB NOT NULL)"""
 
@@ -137,7 +136,8 @@ class Snapshot:
 
     def rows(self) -> Iterator[LogRow]:
         """The rows, newest first."""
-        return map(LogRow._make, self._connection.execute(_NEWEST_FIRST))
+        query = "SELECT number, at_ms, kind, record FROM undo_log ORDER BY number DESC"
+        return map(LogRow._make, self._connection.execute(query))
 
     def image(self, path: TreePath) -> bytes:
         """The entry that a path has, in the form of a before-image."""
@@ -232,11 +232,6 @@ class UndoLog:
     def _measure(self) -> None:
         query = "SELECT coalesce(sum(length(record) + ?), 0) FROM undo_log"
         self._size = self._database.execute(query, (_ROW_SIZE,)).fetchone()[0]
-
-    def rows(self) -> Iterator[LogRow]:
-        """The rows, newest first. Unlike those of a `snapshot`, they may lack an earlier release's changes."""
-        with closing(self._database.execute(_NEWEST_FIRST)) as cursor:
-            yield from map(LogRow._make, cursor)
 
     def prepare_reading(self) -> None:
         """This precedes `snapshot`."""

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import contextlib
 import os
+import stat
 
 from l2sync.modtree import PRIVATE
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import seize
-from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, open_beneath, rename_beneath
+from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, open_beneath, rename_beneath, stat_beneath
 from l2sync.store.fs.tree_root import System
 from l2sync.store.fs.xattrs import remove_default_acl
 from l2sync.store.private_area import AREAS, COPIES, RETIRED
@@ -59,6 +60,9 @@ def seize_areas(top: int, mode: int) -> None:
     seize(top, _UNFINISHED)
     remove_default_acl(top)
     for child in AREAS:
+        with contextlib.suppress(FileNotFoundError):
+            if not stat.S_ISDIR(stat_beneath(top, child).st_mode):
+                rename_beneath(child, top, b"found-" + os.urandom(8).hex().encode(), top, RENAME_NOREPLACE)
         _close_below(child, top)
     seize(top, mode)
 

@@ -33,11 +33,13 @@ from l2sync.store.fs.transit import PREFIX, is_transit
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.root.marker import moved_private
+from l2sync.store.staging.annexes import NAME as ANNEX
 from l2sync.store.staging.annexes import annexes_of
 
 from .conclusions import Conclusions
 
 _RESERVED = f"it is not synced: file systems that ignore case treat its name as {PRIVATE.decode()}"
+_LOST_ANNEX = "it is not synced: the agent keeps old files under such names; remove it"
 _SHADOWED = "a conflict copy in .l2sync/conflicts has this name: rename or remove the file in the tree"
 
 Names: TypeAlias = Iterator[tuple[bytes, bool]]
@@ -56,12 +58,22 @@ class Listing:
         self._conclusions = conclusions
         self._private = {system.private_inode for system in beneath.systems}
         self._moved = _moved(beneath)
+        self._annexes, self._renamed = annexes_of(beneath), dict[TreePath, bool]()
 
     def leaves_out(self, path: TreePath) -> bool:
         """Whether the path is in a private directory, or below an ignored one."""
         if self._beneath.leads_to_private(path) or any(covers(place, path) for place in self._moved):
             return True
-        return self._ignore.any_above(path) or (path.find(PREFIX) >= 0 and self._in_transit(path))
+        if self._ignore.any_above(path) or (path.find(PREFIX) >= 0 and self._in_transit(path)):
+            return True
+        return not self._annexes.is_empty and any(map(self._is_renamed_annex, ancestors(path)))
+
+    def _is_renamed_annex(self, path: TreePath) -> bool:
+        if path not in self._renamed:
+            self._renamed[path] = False
+            with contextlib.suppress(OSError), opened(self._beneath.open(path, os.O_PATH | os.O_NOFOLLOW)) as fd:
+                self._renamed[path] = self.is_private(path, os.fstat(fd))
+        return self._renamed[path]
 
     def _in_transit(self, path: TreePath) -> bool:
         """Whether the path is a transit directory, or in one."""
@@ -72,13 +84,18 @@ class Listing:
                     if self._is_transit(child, os.fstat(fd)):
                         self._conclusions.found.transits.add(place)
                         return True
+                if ANNEX.fullmatch(child):
+                    return True
         return False
 
     def _is_transit(self, child: bytes, status: os.stat_result) -> bool:
-        return is_transit(child, status) or annexes_of(self._beneath).has(child, status)
+        return is_transit(child, status) or self._annexes.has(child, status)
 
-    def is_private(self, status: os.stat_result) -> bool:
-        """Whether this is the agent's private directory, whatever its name."""
+    def is_private(self, path: TreePath, status: os.stat_result) -> bool:
+        """Whether this is the agent's private directory or an annex, whatever its name."""
+        if status.st_mode & stat.S_ISVTX and self._annexes.has(b"", status):
+            self._conclusions.found.transits.add(path)
+            return True
         return status.st_ino in self._private and self._beneath.is_private(status)
 
     def open(self, path: TreePath, seen: Owned) -> int:
@@ -88,7 +105,7 @@ class Listing:
         """
         fd = self._beneath.open(path, DIRECTORY)
         status = os.fstat(fd)
-        if owned(status) != seen or self.is_private(status):
+        if owned(status) != seen or self.is_private(path, status):
             os.close(fd)
             raise Swapped(os.fsdecode(path))
         return fd
@@ -144,6 +161,9 @@ class Listing:
                 if self._ignore(child, directory):
                     self._conclusions.skip(child)
                     continue
+                if directory and ANNEX.fullmatch(name):
+                    self._conclusions.leave_out(child, _LOST_ANNEX)
+                    continue
                 if is_too_long(child):
                     self._conclusions.leave_out(child, TOO_LONG)
                     continue
@@ -156,7 +176,7 @@ class Listing:
                 top = None if self._beneath.plain else self._beneath.top_status(child)
                 status = top or _lstat(name, self.holder(child, fd) if has_copy_name(name) else fd)
                 replaced = stat.S_ISDIR(status.st_mode) != directory  # since its name was read
-                if self.is_private(status) or (replaced and self._ignore(child, not directory)):
+                if self.is_private(child, status) or (replaced and self._ignore(child, not directory)):
                     self._conclusions.skip(child)
                     continue
             except OSError as error:

@@ -11,6 +11,7 @@ import os
 import re
 import secrets
 import sqlite3
+import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from weakref import WeakKeyDictionary, proxy
@@ -40,22 +41,23 @@ class Annex(System):
 
     def __init__(self, home: System, path: TreePath, fd: int) -> None:
         super().__init__(parent(path), os.dup(fd))
-        self.hold(os.dup(fd))
-        self.child, self.xattrs = name(path), home.xattrs
-        self.identity = b"%b:%d" % (self.child, os.fstat(fd).st_ino)
+        self.child, self.xattrs, self.private_inode = name(path), home.xattrs, os.fstat(fd).st_ino
+
+    @property
+    def private(self) -> int:
+        return self.fd
 
     def path_of(self, place: bytes) -> bytes:
         return super().path_of(self.child + place.removeprefix(PRIVATE))
 
     def enter(self, beneath: Beneath) -> None:
         """Open it, and undo a `chown -R` or `chmod -R`. Raises OSError; FileNotFoundError if it has moved."""
-        if self.held is None:
+        if self.fd < 0:
             with opened(beneath.open(self.path_of(PRIVATE), DIRECTORY)) as fd:
                 if ((status := os.fstat(fd)).st_dev, status.st_ino) != (self.device, self.private_inode):
                     raise FileNotFoundError
                 self.open_again(os.dup(fd))
-                self.hold(os.dup(fd))
-        if not is_transit(self.child, os.fstat(self.fd)):
+        if not is_transit(PREFIX, os.fstat(self.fd)):
             seize_areas(self.fd, MODE)
 
     def remove(self) -> bool:
@@ -72,7 +74,7 @@ class Annex(System):
                 remove_transit(self.fd)
             elif os.path.samestat(os.lstat(self.child, dir_fd=above), os.fstat(self.fd)):
                 # A person has put something there. Scans move that aside, as from any transit directory.
-                rename_beneath(self.child, above, self.child.removesuffix(_SUFFIX), above, RENAME_NOREPLACE)
+                rename_beneath(self.child, above, PREFIX + secrets.token_hex(8).encode(), above, RENAME_NOREPLACE)
         return True
 
 
@@ -83,36 +85,46 @@ class Annexes:
         self._beneath: Beneath = proxy(beneath)
         self._found: dict[tuple[int, int | None], Annex] = {}
         """By device and inode. A snapshot has a copy of each, under the same name."""
-        self._known: dict[bytes, None] | None = None
-        """The identities of those that have outlasted an operation, oldest first. A `chown -R` spoils their mark."""
+        self._known: dict[int | None, None] | None = None
+        """The inodes of those that have outlasted an operation, oldest first. Users may change a name or a mode."""
 
-    def all(self) -> list[Annex]:
-        """Those that can be used now. They stay open until the end of the operation."""
+    @property
+    def is_empty(self) -> bool:
+        """Whether none is known."""
+        return not (self._found or self._known)
+
+    def opened(self) -> list[Annex]:
+        """Those that this operation has used."""
+        return [annex for annex in self._found.values() if annex.fd >= 0]
+
+    def all(self, device: int | None = None) -> list[Annex]:
+        """Those that can be used now; all, or those of a device. They stay open until the end of the operation."""
         entered = []
         for key, annex in list(self._found.items()):
             try:
-                annex.enter(self._beneath)
-                entered.append(annex)
+                if device in (None, annex.device):
+                    annex.enter(self._beneath)
+                    entered.append(annex)
             except OSError as error:
-                if isinstance(error, FileNotFoundError) or error.errno in NOT_THERE:
+                if annex.fd < 0 and (isinstance(error, FileNotFoundError) or error.errno in NOT_THERE):
                     del self._found[key]
         return entered
 
     def has(self, child: bytes, status: os.stat_result) -> bool:
-        """Whether a directory's child is an annex."""
-        if not NAME.fullmatch(child):
-            return False
-        is_known = b"%b:%d" % (child, status.st_ino) in (self._known or ())
-        return is_known or (status.st_dev, status.st_ino) in self._found or is_transit(child, status)
+        """Whether a directory's child is an annex: two of name, mode and inode must say so."""
+        is_known = status.st_ino in (self._known or ()) or (status.st_dev, status.st_ino) in self._found
+        signs = is_known + bool(NAME.fullmatch(child)) + is_transit(PREFIX, status)
+        return stat.S_ISDIR(status.st_mode) and signs >= 2
 
-    def adopt(self, path: TreePath, directory: int) -> None:
-        """Add an open directory's child, if it is an annex and not in a read-only snapshot. Raises OSError."""
-        with opened(open_beneath(directory, name(path), DIRECTORY)) as fd:
-            status = os.fstat(fd)
-            if self.has(name(path), status) and os.access(b".", os.W_OK, dir_fd=fd, effective_ids=True):
-                if (key := (status.st_dev, status.st_ino)) not in self._found:
-                    self._found[key] = Annex(self._beneath.home, path, fd)
-                self._found[key].top, self._found[key].child = parent(path), name(path)
+    def adopt(self, path: TreePath, fd: int) -> bool:
+        """Add an open directory, unless it is in a read-only snapshot. Returns False if it is no annex."""
+        if not self.has(name(path), status := os.fstat(fd)):
+            return False
+        if os.access(b".", os.W_OK, dir_fd=fd, effective_ids=True):
+            if (key := (status.st_dev, status.st_ino)) not in self._found:
+                self._found[key] = Annex(self._beneath.home, path, fd)
+            self._found[key].top, self._found[key].child = parent(path), name(path)
+        return True
 
     def make_above(self, directory: int) -> Iterator[Annex]:
         """Make an annex for the files of an open directory and, if no rename reaches that, a nearer one.
@@ -132,13 +144,13 @@ class Annexes:
             self._found[annex.device, annex.private_inode] = annex
             yield annex
 
-    def remove_empty(self) -> None:
+    def remove_empty(self, among: list[Annex] | None = None) -> None:
         """Remove those without old files. Never raises OSError."""
-        for annex in self.all():
+        for annex in self.all() if among is None else among:
             with suppress(OSError):
                 if annex.remove():
                     self._found.pop((annex.device, annex.private_inode)).close()
-                    (self._known or {}).pop(annex.identity, None)
+                    (self._known or {}).pop(annex.private_inode, None)
 
     def close(self) -> None:
         """Close all, until they are used again: they would keep their file systems from being unmounted."""
@@ -150,13 +162,13 @@ class Annexes:
         """A block, after which the annexes that are left are closed, and in the index. Raises sqlite3.Error."""
         saved = index.meta(_KEY) or ""
         if self._known is None:
-            self._known = dict.fromkeys(saved.encode().split())
+            self._known = dict.fromkeys(int(one) for one in saved.split() if one.isdecimal())
         try:
             yield
         finally:
             self.close()
-        self._known |= dict.fromkeys(annex.identity for annex in self._found.values())
-        if (text := b" ".join(list(self._known)[-_MAX_KNOWN:]).decode()) != saved:
+        self._known |= dict.fromkeys(annex.private_inode for annex in self._found.values())
+        if (text := " ".join(map(str, list(self._known)[-_MAX_KNOWN:]))) != saved:
             with suppress(sqlite3.OperationalError):  # a full disk; the next operation tries again
                 index.set_meta(_KEY, text)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from contextlib import AbstractContextManager
 from datetime import UTC, datetime
+from functools import partial
 
 from l2sync.modtree import PRIVATE, TreePath, ancestors, parent
 from l2sync.modtree import name as last_name
@@ -30,7 +31,7 @@ def carry(child: bytes, directory: int, wanted: bytes, place: int) -> None:
         copy.make(child, directory)
         rename_beneath(PARTIAL, place, wanted, place, RENAME_NOREPLACE)
         sync_file_system(place)
-        copy.remove_original(child, directory, retire_or_remove)
+        copy.remove_original(child, directory, partial(retire_or_remove, is_indexed=False))
 
 
 def bring_aside(system: System, directory: int, child: bytes, wanted: bytes) -> None:

@@ -32,6 +32,7 @@ NAME = re.compile(rb"probe-[0-9a-f]{16}")
 ABSENT = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO)
 _RECORD = re.compile(rb"(\d{1,20}) (\S+) (|\.l2sync/(?:retired|versions|aside)(?:/(?!\.\.(?:/|\Z))[^/]+)+)")
 _NOTE = re.compile(rb"(\d{1,20}) ((?:[0-9a-f]{2})*+)")
+_MEMBER = re.compile(rb"member-(\d{1,20})")
 _MANIFEST, _NOTES, _INNER, _CONTROL = b"manifest", b"notes", b"inner", b"control"
 _BUSY = (b".nfs", b".fuse_hidden")
 """Begin the names that these file systems give to a removed file that is in use."""
@@ -50,7 +51,7 @@ class NoWatch(OSError):
     """The kernel grants no inotify watch."""
 
     def __init__(self) -> None:
-        super().__init__(errno.ENOSPC, "no inotify watch is left")
+        super().__init__(errno.EAGAIN, "no inotify watch is left")
 
 
 class Unsupported(OSError):
@@ -91,7 +92,11 @@ class Probe:
     def create(cls, system: System) -> Probe:
         """A new probe, ready for files."""
         with cls(system, _make_directory(system)) as probe:
-            os.mkdir(_INNER, 0o700, dir_fd=probe._fd)
+            try:
+                os.mkdir(_INNER, 0o700, dir_fd=probe._fd)
+            except OSError:
+                probe.remove()
+                raise
         return probe
 
     def check_support(self) -> None:
@@ -115,11 +120,29 @@ class Probe:
     def records(self) -> list[Record]:
         """The manifest, oldest first."""
         found = filter(None, map(_RECORD.fullmatch, self._read(_MANIFEST)))
-        return [Record(int(one[1]), one[2], one[3]) for one in found]
+        members = [Record(int(one[1]), b"-", b"") for one in self._members()]
+        return members + [Record(int(one[1]), one[2], one[3]) for one in found]
 
-    def add_records(self, records: Iterable[Record]) -> None:
-        """Append to the manifest."""
-        self._append(_MANIFEST, (b"%d %b %b" % record for record in records))
+    def _members(self) -> list[re.Match[bytes]]:
+        children = os.listdir(rewound(self._fd))
+        with suppress_errno(*ABSENT), opened(self.open_inner()) as inner:  # as in `_read`
+            children += os.listdir(inner)
+        return list(filter(None, map(_MEMBER.fullmatch, map(os.fsencode, children))))
+
+    def add_records(self, records: list[Record]) -> None:
+        """Append to the manifest.
+
+        Without space for that, empty files name the inodes of retired files, which need no place to return to.
+        """
+        try:
+            self._append(_MANIFEST, (b"%d %b %b" % record for record in records))
+        except OSError as error:
+            are_retired = all(not one.place or parent(TreePath(one.place)) == RETIRED_AREA for one in records)
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not are_retired:
+                raise
+            for one in records:
+                with suppress(FileExistsError):
+                    os.mknod(b"member-%d" % one.inode, 0o600, dir_fd=self._fd)
 
     def notes(self) -> dict[int, bytes]:
         """The last note of each inode."""
@@ -174,7 +197,7 @@ class Probe:
             self._empty(inner)
 
     def _empty(self, inner: int) -> None:
-        for child in (_MANIFEST, _NOTES):
+        for child in (_MANIFEST, _NOTES, *(one[0] for one in self._members())):
             with suppress(FileNotFoundError, FileExistsError):
                 rename_beneath(child, inner, child, self._fd, RENAME_NOREPLACE)
         places = {one.refuge: TreePath(one.place) for one in self.records() if one.place}
@@ -230,7 +253,7 @@ class Probe:
             os.rmdir(_INNER, dir_fd=self._fd)
         for child in map(os.fsencode, os.listdir(rewound(self._fd))):
             with suppress(IsADirectoryError):
-                if child in (_MANIFEST, _NOTES):
+                if child in (_MANIFEST, _NOTES) or _MEMBER.fullmatch(child):
                     os.unlink(child, dir_fd=self._fd)
                     continue
             self._evict(child, self._fd)

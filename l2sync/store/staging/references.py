@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, KeysView, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import NamedTuple
 
 from l2sync.modtree import TreePath, name, parent
@@ -19,6 +19,7 @@ from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import System
 from l2sync.store.private_area import RETIRED_AREA
+from l2sync.store.root.ballast import with_ballast
 
 from .probe import ABSENT, NAME, Probe, Record, Unsupported, drop_ended_watches
 from .stuck_files import stuck_files
@@ -130,7 +131,7 @@ class References:
     @cached_property
     def postponed(self) -> set[bytes]:
         """The places of pinned or stuck files that need no check this time. Each is checked before it goes."""
-        places = sorted(self.pinned_places | self._stuck.causes.keys())
+        places = sorted({*self.pinned_places, *(() if self._stuck.may_have_ended else self._stuck.causes)})
         return set(random.sample(places, max(len(places) - _MAX_CHECKED, 0)))
 
     def is_pinned(self, place: bytes, status: os.stat_result) -> bool:
@@ -201,13 +202,7 @@ class References:
     def _probe(self, files: list[tuple[Candidate, int]]) -> list[tuple[Candidate, int]]:
         """Those of the files that nothing refers to. Each comes with its open directory."""
         pinned, records = self._kept.pinned, [Record(one.status.st_ino, one.refuge, one.place) for one, _ in files]
-        with Probe.create(self._system) as probe:
-            try:
-                probe.check_support()
-                probe.add_records(records)
-            except OSError:
-                probe.remove()
-                raise
+        with with_ballast(self._system, partial(self._new_probe, records)) as probe:
             with relink_lock(self._system), opened(probe.open_inner()) as inner:
                 relinked = [(one, fd) for one, fd in files if self._relink(one, fd, probe, inner)]
             is_pinned = probe.is_pinned()
@@ -218,6 +213,16 @@ class References:
                 return []
             probe.remove()
         return relinked
+
+    def _new_probe(self, records: list[Record]) -> Probe:
+        with Probe.create(self._system) as probe:
+            try:
+                probe.check_support()
+                probe.add_records(records)
+            except OSError:
+                probe.remove()
+                raise
+        return probe
 
     def _relink(self, one: Candidate, directory: int, probe: Probe, inner: int) -> bool:
         """Give a file a new dentry, and leave its old one in the probe, removed. Else it is stuck. Raises OSError."""
@@ -237,7 +242,7 @@ def _link(old: bytes, inner: int, new: bytes, directory: int) -> None:
         os.link(old, new, src_dir_fd=inner, dst_dir_fd=directory, follow_symlinks=False)
     except OSError as error:
         if error.errno in _NO_LINKS:
-            raise Unsupported("the file system makes no hard links") from error
+            raise Unsupported("no hard link can be made there") from error
         raise
 
 

@@ -32,6 +32,7 @@ from l2sync.store.fs.transit import OtherProject, admit_all_projects
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.fs.writers import current_test
 from l2sync.store.private_area import RETIRED, RETIRED_AREA
+from l2sync.store.root.ballast import with_ballast
 
 from .annexes import Annex, annexes_of, old_file_areas
 from .old_file_watches import OldFileWatches, watches_of
@@ -48,6 +49,9 @@ IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool | None]
 HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)(?:-([0-9a-f]{32}))?")
 """The name of a rescued file's directory in the quarantine, with its stamp and, if it could be read, its digest."""
 _NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
+_MAX_OPEN_ANNEXES = 64
+_NO_CONTENT = b"0" * 32
+"""The digest of a file that is to count as written."""
 _DIGEST = re.compile(rb"-([0-9a-f]{32})[0-9a-f]{8}\Z")
 
 
@@ -136,8 +140,10 @@ def retired_digest(child: bytes) -> bytes | None:
 
 def candidate(place: TreePath, status: os.stat_result) -> Candidate:
     """A file for a probe. If a power failure costs it its place, only a retired one may be dropped."""
-    stamp = stamp_of(status) if parent(place) == RETIRED_AREA else outdated_stamp(stamp_of(status))
-    return Candidate(place, status, retired_name(status.st_dev, status.st_ino, stamp, secrets.token_hex(4).encode()))
+    if parent(place) == RETIRED_AREA:
+        return Candidate(place, status, name(place))
+    stamp, unique = outdated_stamp(stamp_of(status)), _NO_CONTENT + secrets.token_hex(4).encode()
+    return Candidate(place, status, retired_name(status.st_dev, status.st_ino, stamp, unique))
 
 
 @contextlib.contextmanager
@@ -157,10 +163,10 @@ def _unlink(child: bytes, directory: int) -> None:
     os.unlink(child, dir_fd=directory)
 
 
-def watch_old_file(file: FileHandle) -> None:
-    """Call this for a regular file that is to be kept or retired, before its last check."""
+def watch_old_file(fd: int, status: os.stat_result) -> None:
+    """Call this for an open regular file that is to be kept or retired, before its last check."""
     if (current := _current.get()) is not None:
-        watches_of(current.beneath).add(file)
+        watches_of(current.beneath).add(fd, status)
 
 
 def retire(child: bytes, directory: int, stamp: Stamp, at_once: Remove | None = None, digest: bytes = b"") -> None:
@@ -185,24 +191,25 @@ def retire(child: bytes, directory: int, stamp: Stamp, at_once: Remove | None = 
             _sweep(system, watches_of(current.beneath), MountSnapshot(), None, new, at_once)
 
 
-def retire_unindexed(child: bytes, directory: int, stamp: Stamp) -> None:
-    """As `retire`, for a regular file whose content the index has never had. Its name tells that instead."""
-    current = _current.get()
-    digest = b"" if current is None else content_digest(child, directory, current.beneath.home.xattrs)
-    retire(child, directory, stamp, _unlink, digest)
+def retire_unindexed(child: bytes, directory: int, stamp: Stamp, at_once: Remove | None = None) -> None:
+    """As `retire`, for a file whose content the index may lack. Its name tells that instead."""
+    status, current, digest = os.lstat(child, dir_fd=directory), _current.get(), b""
+    if current is not None and stat.S_ISREG(status.st_mode) and status.st_nlink == 1:
+        digest = content_digest(child, directory, current.beneath.home.xattrs)
+    retire(child, directory, stamp, at_once, digest)
 
 
-def retire_or_remove(child: bytes, directory: int, status: os.stat_result) -> None:
+def retire_or_remove(child: bytes, directory: int, status: os.stat_result, is_indexed: bool = True) -> None:
     """Retire a file that has just been found as ``status``, or remove an empty directory. Raises OSError."""
     if stat.S_ISDIR(status.st_mode):
         remove_directory(child, directory)
         return
     if stat.S_ISREG(status.st_mode):
         with FileHandle(child, directory) as file:
-            watch_old_file(file)
+            watch_old_file(file.fd, file.status)
             if not same_thing(os.fstat(file.fd), status):
                 raise Swapped(os.fsdecode(child))
-    retire(child, directory, stamp_of(status))
+    (retire if is_indexed else retire_unindexed)(child, directory, stamp_of(status))
 
 
 def remove_directory(child: bytes, directory: int) -> None:
@@ -229,7 +236,10 @@ def _areas(current: _Retiring, directory: int) -> Iterator[System]:
     """Those that a rename from an open directory may reach. An annex is made when all others have failed."""
     device, annexes = os.fstat(directory).st_dev, annexes_of(current.beneath)
     yield from (system for system in current.beneath.systems if system.device == device)
-    yield from (annex for annex in annexes.all() if annex.device == device)
+    if len(annexes.opened()) >= _MAX_OPEN_ANNEXES:
+        sweep_annexes()
+        annexes.close()
+    yield from annexes.all(device)
     yield from annexes.make_above(directory)
 
 
@@ -237,10 +247,14 @@ def _rename_into(system: System, child: bytes, directory: int, new: bytes) -> No
     with contextlib.suppress(OSError):
         os.rename(child, RETIRED + b"/" + new, src_dir_fd=directory, dst_dir_fd=system.private)
         return
-    with opened(open_retired(system)) as area:
-        if not isinstance(system, Annex):  # a full project has no space for an annex, and must not stop a deletion
-            admit_all_projects(area)
-        os.rename(child, new, src_dir_fd=directory, dst_dir_fd=area)
+
+    def rename() -> None:
+        with opened(open_retired(system)) as area:
+            if not isinstance(system, Annex):  # a full project has no space for an annex, and must not stop a deletion
+                admit_all_projects(area)
+            os.rename(child, new, src_dir_fd=directory, dst_dir_fd=area)
+
+    with_ballast(system, rename)
 
 
 def open_retired(system: System) -> int:
@@ -268,10 +282,10 @@ def sweep_annexes() -> bool:
     if (current := _current.get()) is None or not current.has_used_annex:
         return False
     current.has_used_annex, mounts, annexes = False, MountSnapshot(), annexes_of(current.beneath)
-    for annex in annexes.all():
+    for annex in (used := annexes.opened()):
         with contextlib.suppress(OSError):
             _sweep(annex, watches_of(current.beneath), mounts, None)
-    annexes.remove_empty()
+    annexes.remove_empty(used)
     return True
 
 
@@ -301,13 +315,14 @@ def _sweep(
                 continue
             try:
                 status = os.lstat(child, dir_fd=fd)
-                if rescue is None and not watches.is_unwritten(status):
+                if rescue is None and not watches.is_unbroken(status):
                     continue
                 if references.is_pinned(place, status):
                     if stamp_of(status) == stamp:
                         continue
                 elif mounts.is_final(place, fd, stamp) and (
                     not references.was_pinned(place)
+                    or watches.is_unbroken(status)
                     or (rescue and rescue.is_intact(system, retired_inode(child), child, fd, stamp) is not False)
                 ):
                     final.append(candidate(place, status))
@@ -320,7 +335,7 @@ def _sweep(
     for (place, status, _), fd in references.unreferenced(final):
         child, stamp = name(place), stamp_of(status)
         try:
-            if watches.is_unwritten(status) or references.was_pinned(place):
+            if watches.is_unbroken(status) or references.was_pinned(place):
                 is_intact = True
             elif rescue is None:
                 continue

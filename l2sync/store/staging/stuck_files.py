@@ -13,35 +13,46 @@ from l2sync.store.private_area import RETIRED_AREA
 
 from .probe import NoWatch, Unsupported
 
+_NO_PROBES = "if no container mounts a single file of the tree, empty that directory from time to time"
+
 
 class StuckFiles:
-    """Those of one file system. ``causes``: why each is stuck and what to do, by its place."""
+    """Those of one file system."""
 
     def __init__(self) -> None:
         self.causes: dict[bytes, tuple[str, str]] = {}
+        """Why each is stuck and what to do, by its place."""
+        self.may_have_ended = False
+        """Whether the last check of a stuck file has succeeded. Then all are due."""
 
     def add(self, place: bytes, error: OSError) -> None:
         """Note that a file's check has failed."""
         if error.errno != errno.ENOENT:
+            self.may_have_ended &= place not in self.causes
             self.causes[place] = error.strerror or str(error), _remedy(error)
 
     def note_success(self, place: bytes) -> None:
-        """A file's check has succeeded. If it was stuck, the cause may have ended for all."""
-        if place in self.causes:
-            self.causes.clear()
+        """Note that a file's check has succeeded."""
+        if self.causes.pop(place, None) is not None:
+            self.may_have_ended = bool(self.causes)
+
+    def is_for_good(self, place: bytes) -> bool:
+        """Whether a file is stuck on a file system on which no probe works."""
+        return self.causes.get(place, ("", ""))[1] == _NO_PROBES
 
     def keep_only(self, area: bytes, places: Container[bytes]) -> None:
         """Forget the files below a directory that are not at these places."""
-        for place in self._below(area):
+        for place in self.below(area):
             if place not in places:
                 del self.causes[place]
 
-    def _below(self, area: bytes) -> list[bytes]:
+    def below(self, area: bytes) -> list[bytes]:
+        """The places of those below a directory."""
         return [place for place in self.causes if place.startswith(area + b"/")]
 
     def warning(self, area: bytes) -> str | None:
         """A sentence on the retired files, if any is stuck. ``area``: their directory's path in the tree."""
-        if not (places := self._below(RETIRED_AREA)):
+        if not (places := self.below(RETIRED_AREA)):
             return None
         (((reason, remedy), _),) = Counter(map(self.causes.__getitem__, places)).most_common(1)
         files = "1 old file stays" if len(places) == 1 else f"{len(places):,} old files stay"
@@ -62,5 +73,7 @@ def _remedy(error: OSError) -> str:
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return "free some space"
     if isinstance(error, Unsupported):
-        return "if no container mounts a single file of the tree, empty that directory from time to time"
+        return _NO_PROBES
+    if error.errno == errno.EROFS:
+        return "make it writable"
     return "check the file system, and the agent's rights"

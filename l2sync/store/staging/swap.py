@@ -21,6 +21,7 @@ import secrets
 import stat
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
+from functools import partial
 from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path, has_copy_name
@@ -71,6 +72,7 @@ CheckContent: TypeAlias = Callable[[bytes, int, os.stat_result], bool]
 """Whether a child of an open directory, with this status, has no write that the status hides. Raises OSError."""
 
 _check_content = ContextVar[CheckContent | None]("check_content", default=None)
+_remember = ContextVar[Callable[[bytes, int], None] | None]("remember", default=None)
 _divert = ContextVar[Divert | None]("divert", default=None)
 _diverted = ContextVar[frozenset[tuple[int, int]]]("diverted", default=frozenset())
 _MOST_TIMES = 16
@@ -130,9 +132,11 @@ def _guarding(child: bytes, directory: int, expected: os.stat_result) -> Iterato
     with file:  # closed early: NFS and FUSE give a hidden name to a replaced file that is open
         if not same_thing(file.status, expected):
             raise Raced
-        watch_old_file(file)
+        watch_old_file(file.fd, file.status)
         guard = FileGuard(file)
     with guard:
+        if (remember := _remember.get()) is not None:
+            remember(child, directory)
         if (check := _check_content.get()) is not None and not check(child, directory, expected):
             raise Raced
         yield _Old(expected, guard)
@@ -146,6 +150,16 @@ def checking_content(check: CheckContent) -> Iterator[None]:
         yield
     finally:
         _check_content.reset(token)
+
+
+@contextlib.contextmanager
+def remembering(remember: Callable[[bytes, int], None]) -> Iterator[None]:
+    """Within the block, this function is given each regular file that is about to lose a name, with its directory."""
+    token = _remember.set(remember)
+    try:
+        yield
+    finally:
+        _remember.reset(token)
 
 
 def put(
@@ -453,8 +467,8 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exc
     """Undo an exchange. Raises OSError; then what is left in ``area`` is a stray.
 
     A file that a user has saved over ours doesn't include the old one's last write. So each file that loses its name
-    becomes a conflict copy, and ours does if a user has opened it while it had the name. Else ours is retired, since it
-    may have been mounted.
+    becomes a conflict copy, and ours does if a user has opened it while it had the name. Else ours stays staged, or is
+    retired if it may be mounted. Its descriptor is of no use afterwards.
     """
     status = os.fstat(ours.fd)
     with _else_stray(staged, area, child):
@@ -463,13 +477,19 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exc
         except FileNotFoundError:  # a user has moved or deleted our file
             _return(staged, area, child, directory)
             return
-        if is_ours and (is_retired := stat.S_ISREG(status.st_mode) and ours.is_staged):
-            with FileHandle(staged, area) as file:
-                watch_old_file(file)
-        if not is_ours or (stat.S_ISREG(status.st_mode) and ours.links == 1 and _was_used(staged, area, ours)):
+        is_file = stat.S_ISREG(status.st_mode)
+        if is_ours and is_file and ours.is_staged:
+            watch_old_file(ours.fd, status)
+        if not is_ours or (is_file and ours.links == 1 and _was_used(staged, area, ours)):
             _put_beside(staged, area, child, directory)
-        elif is_retired:
-            retire_unindexed(staged, area, stamp_of(status))
+        elif is_file and ours.is_staged:
+            os.dup2(area, ours.fd, inheritable=False)  # else the probe would find this descriptor
+            stage_again = partial(_rename_to, staged, area)
+            retire_unindexed(staged, area, stamp_of(status), stage_again)
+
+
+def _rename_to(new: bytes, target: int, child: bytes, directory: int) -> None:
+    rename_beneath(child, directory, new, target, RENAME_NOREPLACE)
 
 
 def _exchange_back(staged: bytes, area: int, child: bytes, directory: int, ours: os.stat_result) -> bool:

@@ -36,6 +36,12 @@ def annexes(s):
     return list(s.b.root.rglob(".l2sync-transit.*"))
 
 
+def open_paths():
+    for number in os.listdir("/proc/self/fd"):
+        with contextlib.suppress(FileNotFoundError):
+            yield os.readlink(f"/proc/self/fd/{number}")
+
+
 def change(s, command):
     subprocess.run(command, shell=True, cwd=s.here, check=True)
     result = s.b.mirror(s.a)
@@ -150,11 +156,59 @@ def test_a_command_over_the_subvolume_neither_exposes_nor_ends_an_annex(s, comma
     assert_rescued(s.b)
 
 
-def test_a_users_directory_with_the_name_of_an_annex_is_synced(s):
-    (planted := s.there / f".l2sync-transit.{0:016}.annex" / "retired").mkdir(parents=True)
-    (planted / "retired-1-1-0-0-0").touch()
-    assert not s.a.mirror(s.b).failed and notices(s.b) == []
-    assert (s.here / planted.relative_to(s.there) / "retired-1-1-0-0-0").exists() and differences(s.a, s.b) == []
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("new", ["old", ".l2sync-transit.x"])
+def test_a_renamed_annex_stays_one(s, new, restarts):
+    with detached(s.there / "sub/file") as inside:
+        change(s, "rm sub/file")
+        annexes(s)[0].rename(s.there / new)
+        if restarts:
+            restart(s.b)
+        assert {entry.path for entry in s.b.scan(b"d/%b/retired" % new.encode()) + s.b.scan()} <= {b"d"}
+        inside.write_text("of the container")
+    assert_rescued(s.b)
+
+
+def test_a_written_file_is_named_by_its_own_path_after_a_rename_of_the_subvolume(s):
+    with detached(s.there / "sub/file") as inside:
+        change(s, "rm -r sub")
+        s.there.rename(s.b.root / "e")
+        s.b.scan()
+        inside.write_text("of the container")
+    assert notices(s.b)[0][0].startswith("d/sub/file is replaced")
+    assert_rescued(s.b)
+
+
+def test_an_annex_that_cannot_be_told_from_a_users_directory_is_neither_synced_nor_touched(s):
+    (planted := s.there / f".l2sync-transit.{0:016}.annex/retired").mkdir(parents=True)
+    (file := planted / "retired-1-1-0-0-0").touch()
+    found = s.b.scan(os.fsencode(file.relative_to(s.b.root))) + s.b.scan()
+    assert {entry.path for entry in found} <= {b"d"} and notices(s.b) == [] and file.exists()
+    assert ["remove it" in why for why in s.b.store.unreadable.values()] == [True]
+
+
+def test_an_annex_is_reclaimed_although_a_file_has_the_name_of_an_area(s):
+    with open(s.there / "sub/file"):
+        change(s, "rm sub/file")
+        run("chown", "-R", "1000", annexes(s)[0])
+        (annexes(s)[0] / "aside").touch()
+    assert notices(s.b) == [] and s.b.scan() == [] and not annexes(s)
+
+
+def test_a_commit_in_many_subvolumes_takes_few_descriptors(s, monkeypatch):
+    for number in range(150):
+        s.make_domain(s.there / str(number))
+        (s.there / f"{number}/file").write_text("first")
+    assert not s.a.mirror(s.b).failed
+    counts, real = [], os.rename
+
+    def rename(*arguments, **options):
+        counts.append(sum(".annex" in one for one in open_paths()))
+        real(*arguments, **options)
+
+    monkeypatch.setattr(os, "rename", rename)
+    change(s, "rm */file")
+    assert 0 < max(counts) < 100 and not annexes(s)
 
 
 def test_what_a_person_puts_into_an_annex_goes_aside(s):
@@ -176,13 +230,11 @@ def test_a_snapshot_of_an_annex_is_neither_synced_nor_reported(s, flags):
 
 
 def test_no_descriptor_of_an_annex_outlasts_an_operation(s):
-    with open(s.there / "sub/file") as reader:
+    with open(s.there / "sub/file"):
         change(s, "rm sub/file")
         for operation in (s.b.scan, s.b.store.health):
             operation()
-            for number in set(os.listdir("/proc/self/fd")) - {str(reader.fileno())}:
-                with contextlib.suppress(FileNotFoundError):
-                    assert ".annex" not in os.readlink(f"/proc/self/fd/{number}")
+            assert len([one for one in open_paths() if ".annex" in one]) == 1  # the reader's
 
 
 def test_a_project_needs_no_annex(site):  # noqa: F811

@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ import pytest
 from l2sync.base.time_units import DAY
 from l2sync.store import TreeOptions
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.in_use import InUse
 from l2sync.store.fs.libc import checked, libc
 from l2sync.store.fs.write_watch import FILES, Watch
 from l2sync.store.staging import probe, references, swap
@@ -278,7 +280,8 @@ def test_many_stuck_files_are_tried_a_few_at_a_time_and_go_together(pair, monkey
         if end == "they are removed":
             shutil.rmtree(b.root / ".l2sync/retired")
             assert notices(b) == [] and not b.store.warnings
-    assert notices(b) == notices(b) == [] and not b.store.warnings and not left_over(b)
+    assert notices(b) == [] and bool(b.store.warnings) == bool(left_over(b))
+    assert notices(b) == [] and not b.store.warnings and not left_over(b)
 
 
 @pytest.mark.parametrize("place", ["planted", ".l2sync/planted", ".l2sync/retired/../planted"])
@@ -483,26 +486,47 @@ def test_equal_inode_numbers_of_two_file_systems_are_not_confused(replica):
         assert notices(b) == []
 
 
-@pytest.mark.parametrize("mount", ["detached", "visible"])
-def test_a_new_file_that_is_mounted_just_before_its_exchange_is_undone(pair, tmp_path, mount):  # noqa: F811
-    a, b = pair
+@contextlib.contextmanager
+def mounted_before_the_undo(a, b, mount):
+    """Yields a mount of the new file, which was made while that had its path for a moment."""
     (a.root / "file").write_text("second")
     with contextlib.ExitStack() as stack:
-        inside, source = [], b.root / "file"
+        inside = []
 
-        def check_moved(*_):
-            inside.append(
-                stack.enter_context(container(source, tmp_path / "point") if mount == "visible" else detached(source))
-            )
+        def check_moved_unused(*_):
+            inside.append(stack.enter_context(mount(b.root / "file")))
             raise swap.Raced
 
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(swap, "_check_moved", check_moved)
+            patch.setattr(swap, "check_moved_unused", check_moved_unused)
             assert b.mirror(a).changed == [b"file"]
+        assert (b.root / "file").read_text() == "first file"
+        yield inside[0]
+
+
+@pytest.mark.parametrize("is_visible", [False, True])
+def test_a_new_file_that_is_mounted_just_before_its_exchange_is_undone(pair, tmp_path, is_visible):  # noqa: F811
+    a, b = pair
+    with mounted_before_the_undo(
+        a, b, partial(container, point=tmp_path / "point") if is_visible else detached
+    ) as inside:
         notices(b)
-        assert source.read_text() == "first file"
-        inside[0].write_text("of the container")
+        inside.write_text("of the container")
     assert_rescued(b)
+
+
+def test_a_new_file_without_a_mount_stays_staged_when_its_exchange_is_undone(pair):  # noqa: F811
+    def opened_just_now(*_):
+        raise InUse
+
+    a, b = pair
+    (a.root / "file").write_bytes(os.urandom(1 << 20))
+    entries = a.scan()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(swap, "check_moved_unused", opened_just_now)
+        assert b.receive(a, entries).failed and not left_over(b)
+    b.prepare(entries)
+    assert b.missing == []
 
 
 @pytest.mark.parametrize("pair", [DAY], indirect=True)

@@ -2,21 +2,30 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
+import shutil
 import time
 
 import pytest
 
 from l2sync.base.time_units import DAY
-from l2sync.store.commit.applier import Applier
 from l2sync.store.fs import write_watch
 from l2sync.store.history import former_content
-from l2sync.store.staging import swap
+from l2sync.store.index.former_rows import FormerRows
 from l2sync.store.staging.deferred_free import LARGE
-from tests.system.store.test_invisible_mounts import Killed, detached, left_over, rescued_text, restart
+from tests.system.store.test_invisible_mounts import (
+    Killed,
+    detached,
+    left_over,
+    mounted_before_the_undo,
+    over_the_root,
+    rescued_text,
+    restart,
+    without,
+)
 from tests.system.store.test_late_mounts import NAMES, pair  # noqa: F401
 from tests.system.store.test_mounted_files import notices, write_keeping_size_and_time
+from tests.unit.store.history.test_resolve_conflict import FILE, in_conflict, keep
 
 pytestmark = pytest.mark.root
 
@@ -48,7 +57,6 @@ def test_the_write_is_kept(pair, monkeypatch, change, names, then):  # noqa: F81
         if then == "restart and check":
             restart(b)
             assert notices(b) == []
-            b.store.index.execute("DELETE FROM undo_log")
         write_keeping_size_and_time(inside, "other file")
     if then == "pause":
         b.store.pause(0)
@@ -72,7 +80,8 @@ def test_a_version_that_gets_an_older_file_while_the_agent_is_stopped(pair):  # 
 
 
 @pytest.mark.parametrize("pair", [DAY], indirect=True)
-def test_the_write_to_a_file_that_a_restore_has_replaced(pair):  # noqa: F811
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_write_to_a_file_that_a_restore_has_replaced(pair, restarts):  # noqa: F811
     a, b = pair
     (a.root / "file").write_text("second")
     b.mirror(a)
@@ -81,22 +90,15 @@ def test_the_write_to_a_file_that_a_restore_has_replaced(pair):  # noqa: F811
     with detached(b.root / "file") as inside:
         b.store.history.restore(b"file", None)
         write_keeping_size_and_time(inside, "NOT SCANNED")
+    if restarts:
+        restart(b)
     assert rescued_text(b) == "NOT SCANNED"
 
 
-def test_the_write_to_a_new_file_whose_exchange_was_undone(pair, monkeypatch):  # noqa: F811
+def test_the_write_to_a_new_file_whose_exchange_was_undone(pair):  # noqa: F811
     a, b = pair
-    (a.root / "file").write_text("second")
-    with contextlib.ExitStack() as stack:
-        inside = []
-
-        def check_moved(*_):
-            inside.append(stack.enter_context(detached(b.root / "file")))
-            raise swap.Raced
-
-        monkeypatch.setattr(swap, "_check_moved", check_moved)
-        assert b.mirror(a).changed == [b"file"]
-        write_keeping_size_and_time(inside[0], "SECOND")
+    with mounted_before_the_undo(a, b, detached) as inside:
+        write_keeping_size_and_time(inside, "SECOND")
     restart(b)
     assert rescued_text(b) == "SECOND"
 
@@ -109,12 +111,76 @@ def test_the_write_after_a_commit_that_was_killed(pair):  # noqa: F811
     (a.root / "file").write_text("second")
     with detached(b.root / "file") as inside:
         with pytest.MonkeyPatch.context() as patch, pytest.raises(Killed):
-            patch.setattr(Applier, "_signed", killed)
+            patch.setattr(FormerRows, "add", killed)
             b.mirror(a)
         write_keeping_size_and_time(inside, "other file")
     (b.root / "file").write_text("a user's")
     restart(b)
     assert rescued_text(b) == "other file"
+
+
+def test_the_write_to_a_file_that_was_stuck(pair):  # noqa: F811
+    a, b = pair
+    with detached(b.root / "file") as inside, without("watches"):
+        (a.root / "file").write_text("second")
+        b.mirror(a)
+        assert notices(b) == notices(b) == []
+        write_keeping_size_and_time(inside, "other file")
+    restart(b)
+    assert rescued_text(b) == "other file"
+
+
+def with_an_expendable_file(replica):
+    a, b = replica("a"), replica("b", ignore=("# l2sync: expendable", "*.o"))
+    (a.root / "d").mkdir()
+    (a.root / "d/x").write_text("12345")
+    os.utime(a.root / "d/x", (5, 5))
+    b.mirror(a)
+    (b.root / "d/y.o").write_text("abcde")
+    os.utime(b.root / "d/y.o", (5, 5))
+    b.scan()
+    shutil.rmtree(a.root / "d")
+    return a, b
+
+
+def test_the_write_to_an_expendable_file(replica):
+    a, b = with_an_expendable_file(replica)
+    with detached(b.root / "d/y.o") as inside:
+        assert not b.mirror(a).failed and notices(b) == []
+        restart(b)
+        write_keeping_size_and_time(inside, "ABCDE")
+    assert rescued_text(b) == "ABCDE"
+
+
+def test_an_expendable_file_is_not_taken_for_another_with_its_size_and_time(replica):
+    a, b = with_an_expendable_file(replica)
+    assert not b.mirror(a).failed
+    restart(b)
+    assert notices(b) == [] and not left_over(b)
+
+
+@pytest.mark.parametrize("command", ["tar cf ../tar . && tar xf ../tar", "chown -R 0 .", "find . -exec touch {} +"])
+@pytest.mark.parametrize("change", ["commit", "restore"])
+def test_a_command_over_the_root_while_the_agent_is_stopped_is_no_write(pair, change, command):  # noqa: F811
+    a, b = pair
+    (a.root / "file").write_text("second")
+    b.mirror(a)
+    if change == "restore" and b.store.history.versions():
+        (b.root / "file").write_text("not scanned")
+        b.store.history.restore(b"file", None)
+    over_the_root(b, command)
+    restart(b)
+    assert notices(b) == [] and not left_over(b)
+
+
+def test_a_conflicts_loser_is_known_after_a_restart(replica, reads):
+    a = in_conflict(replica, keep_versions_ns=DAY)
+    notices(a)
+    reads.clear()
+    keep(a, FILE)
+    over_the_root(a, "chown -R 0 .")
+    restart(a)
+    assert notices(a) == [] and len(reads) == len(a.store.history.versions()) > 0
 
 
 def test_files_of_one_size_and_time_are_not_confused_after_a_restart(pair):  # noqa: F811

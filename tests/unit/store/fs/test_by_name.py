@@ -55,7 +55,7 @@ NAMES_IN = {
     "pending_io": {"write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
-    "probe": {"rename", "rename_beneath", "mkdir", "unlink", "rmdir"},
+    "probe": {"rename", "rename_beneath", "mkdir", "mknod", "unlink", "rmdir"},
     "references": {"rename", "link", "unlink"},
     "ballast": {"unlink"},
     "mounted_files": {"rename_beneath", "rmtree"},

@@ -1,0 +1,96 @@
+"""The rows of the files that have left the tree, until those are known to be unwritten (decision 142).
+
+They are stored in a table of their own, which earlier releases leave alone.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import struct
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import TypeAlias
+
+import msgspec
+
+from l2sync.modtree import Kind, TreePath, expand, unpack_entry
+
+from .index import Index, Row
+
+Former: TypeAlias = tuple[TreePath, Row]
+
+_TABLE = "CREATE TABLE IF NOT EXISTS former_rows(record BLOB NOT NULL)"
+_RECORD = msgspec.msgpack.Decoder(list[tuple[TreePath, bytes, bytes]])
+"""Path, packed entry and signature of each file."""
+_SLACK = 10_000
+"""Rows that may pile up before `trim` sorts them out."""
+
+
+class FormerRows:
+    """Those of one index, oldest first. Methods raise sqlite3.Error, but not for a full disk."""
+
+    def __init__(self, index: Index) -> None:
+        self._index = index
+        self._rows: list[Former] | None = None
+        self._trimmed = 0
+        """Their number after the last `trim`."""
+        self._has_table = False
+
+    @property
+    def rows(self) -> list[Former]:
+        """All of them. Do not change the list."""
+        if self._rows is None:
+            self._rows = self._load()
+        return self._rows
+
+    def _load(self) -> list[Former]:
+        rows, query = list[Former](), "SELECT 1 FROM sqlite_master WHERE name='former_rows'"
+        self._has_table = self._index.execute(query).fetchone() is not None
+        for (record,) in self._index.execute("SELECT record FROM former_rows").fetchall() if self._has_table else ():
+            with suppress(ValueError, TypeError, struct.error):  # it is damaged, and its files count as unknown
+                for path, packed, signature in _RECORD.decode(record):
+                    unpack_entry(expand(packed))
+                    rows.append((path, self.row_of(packed, signature)))
+        return rows
+
+    def row_of(self, packed: bytes, signature: bytes) -> Row:
+        """A row of a regular file that is not in the index."""
+        return Row(0, Kind.FILE, packed, signature, self._index.owners)
+
+    def add(self, rows: Iterable[Former]) -> None:
+        """Add those of regular files. They are durable with the index's next transaction."""
+        if files := [one for one in rows if one[1].kind is Kind.FILE]:
+            self.rows.extend(files)
+            with suppress(sqlite3.OperationalError):
+                if not self._has_table:
+                    self._index.execute(_TABLE)
+                    self._has_table = True
+                self._index.lazily("INSERT INTO former_rows VALUES(?)", [(_record(files),)])
+
+    def add_journaled(self) -> None:
+        """Add the rows that a killed commit may have replaced. Call this before the index learns of that."""
+        self.add(self._index.rows({entry.path for entry in self._index.journal.entries()}).items())
+
+    def clear(self) -> None:
+        """Remove all."""
+        if self.rows:
+            self._replace([])
+
+    def trim(self, is_needed: Callable[[TreePath, Row], bool]) -> None:
+        """Remove the others, if many have been added."""
+        if len(self.rows) > 2 * self._trimmed + _SLACK:
+            self._replace([one for one in self.rows if is_needed(*one)])
+
+    def _replace(self, rows: list[Former]) -> None:
+        self._rows, self._trimmed = rows, len(rows)
+        with suppress(sqlite3.OperationalError):
+            if not rows:
+                self._index.lazily("DELETE FROM former_rows", [()])
+                return
+            with self._index.transaction():
+                self._index.execute("DELETE FROM former_rows")
+                self._index.execute("INSERT INTO former_rows VALUES(?)", (_record(rows),))
+
+
+def _record(rows: list[Former]) -> bytes:
+    return msgspec.msgpack.encode([(path, row.packed, row.signature) for path, row in rows])
