@@ -53,7 +53,7 @@ from .staging.free_space import margin_of
 from .staging.io_threads import IoThreads, Meanwhile
 from .staging.old_file_watches import watches_of
 from .staging.prepare import StagingResult
-from .staging.retired_files import sweep
+from .staging.sweep import sweep
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
 from .watch.watcher import OwnArrivals, take_closed_files

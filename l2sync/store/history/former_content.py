@@ -20,7 +20,8 @@ from l2sync.store.index.former_rows import Former, FormerRows
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.annexes import Annex
 from l2sync.store.staging.old_file_watches import watches_of
-from l2sync.store.staging.retired_files import MountSnapshot, Stamp, retired_digest, stamp_of
+from l2sync.store.staging.retired_names import Stamp, retired_digest, stamp_of
+from l2sync.store.staging.sweep import MountSnapshot
 
 _NOTE = msgspec.msgpack.Decoder(tuple[bytes, int, bytes])
 """Path, size and chunks."""

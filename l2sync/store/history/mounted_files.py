@@ -41,19 +41,10 @@ from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
 from l2sync.store.staging.old_file_watches import watches_of
 from l2sync.store.staging.references import References
-from l2sync.store.staging.retired_files import (
-    HOLDER,
-    MountSnapshot,
-    Rescue,
-    Stamp,
-    candidate,
-    outdated_stamp,
-    retired_inode,
-    stamp_of,
-    sweep,
-)
+from l2sync.store.staging.retired_names import HOLDER, Stamp, candidate, outdated_stamp, retired_inode, stamp_of
 from l2sync.store.staging.stuck_files import stuck_files
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
+from l2sync.store.staging.sweep import MountSnapshot, Rescue, sweep
 
 from .former_content import FormerContent
 from .kept import AREA as VERSIONS

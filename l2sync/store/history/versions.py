@@ -63,19 +63,10 @@ from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
 from l2sync.store.staging.old_file_watches import watches_of
 from l2sync.store.staging.references import Candidate, References, relink_lock
-from l2sync.store.staging.retired_files import (
-    IsIntact,
-    MountSnapshot,
-    Stamp,
-    candidate,
-    outdated_stamp,
-    retire,
-    retire_or_remove,
-    retiring_into,
-    stamp_of,
-    sweep,
-)
+from l2sync.store.staging.retired_files import retire, retire_or_remove, retiring_into
+from l2sync.store.staging.retired_names import Stamp, candidate, outdated_stamp, stamp_of
 from l2sync.store.staging.stuck_files import StuckFiles, stuck_files
+from l2sync.store.staging.sweep import IsIntact, MountSnapshot, sweep
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions

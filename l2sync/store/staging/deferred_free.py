@@ -13,7 +13,8 @@ from functools import partial
 
 from l2sync.store.fs.descriptor import close_in_background
 
-from .retired_files import retire, stamp_of
+from .retired_files import retire
+from .retired_names import stamp_of
 
 LARGE = 16 << 20
 """From this size on (bytes), freeing a file takes longer than putting one in its place."""

@@ -46,7 +46,8 @@ from l2sync.store.fs.transit import HIDDEN, OtherProject, Transit, join_project
 
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
-from .retired_files import remove_directory, retire, retire_or_remove, retire_unindexed, stamp_of, watch_old_file
+from .retired_files import remove_directory, retire, retire_or_remove, retire_unindexed, watch_old_file
+from .retired_names import stamp_of
 
 PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""

@@ -238,7 +238,7 @@ def without(lacking):
         if lacking in ("watches", "events"):
             patch.setattr(FILES, "add", lambda _: Watch(-1 if lacking == "watches" else 1 << 30))
         elif lacking == "reading":
-            patch.setattr("l2sync.store.staging.retired_files.all_sources", fail)
+            patch.setattr("l2sync.store.staging.sweep.all_sources", fail)
         else:
             patch.setattr(os, "mkdir" if lacking == "space" else "link", fail)
         yield

@@ -41,7 +41,7 @@ NAMES_IN = {
     "new_directories": {"rename_beneath", "rmtree"},  # the same; removes what has never left our own area
     "old_files": {"take_files"},  # as swap
     "expendable": {"rmdir"},  # in directories whose owner could remove it himself
-    "retired_files": {"rename", "mkdir", "unlink", "rmdir"},  # what swap has judged; directories that are empty
+    "retired_files": {"rename", "mkdir", "rmdir"},  # what swap has judged; directories that are empty
     "annexes": {"rmdir", "rename_beneath"},  # in its own directory; that itself, to a free name
     "deferred_free": {"unlink"},  # what placing has judged, in our own area
     "quarantine": {"rename_beneath"},  # an administrator's: all that stands there, whatever it is
@@ -56,6 +56,7 @@ NAMES_IN = {
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
     "probe": {"rename", "rename_beneath", "mkdir", "mknod", "unlink", "rmdir"},
+    "sweep": {"unlink"},
     "references": {"rename", "link", "unlink"},
     "ballast": {"unlink"},
     "mounted_files": {"rename_beneath", "rmtree"},
