@@ -203,7 +203,7 @@ class Batches:
                 try:
                     result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
                 finally:
-                    self._versions.former.add(applier.known.items())
+                    self._versions.former.add(applier.former_rows().items())
             refreshed = applier.refreshed
             if tick := beneath.long_tick:
                 records = records._replace(signatures=[flag_if_racy(sig, started, tick) for sig in records.signatures])

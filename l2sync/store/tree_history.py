@@ -10,7 +10,7 @@ from pathlib import Path
 from l2sync.modtree import Entry, TreePath
 
 from .fs.tree_root import Beneath
-from .history.former_content import remember
+from .history.former_content import add_former_row
 from .history.kept import Kept
 from .history.kept_content import WantedChunk
 from .history.resolve_conflict import Resolver, Settled
@@ -19,7 +19,7 @@ from .history.unindexed_files import unindexed_file
 from .history.versions import Versions, kept_copies_of, kept_versions
 from .index.index import Index
 from .root.privileges import Privileges
-from .staging.swap import remembering
+from .staging.swap import noting_old_files
 from .tree_access import TreeAccess
 
 
@@ -49,7 +49,7 @@ class TreeHistory:
     def _replacing(self) -> Iterator[Beneath]:
         with (
             self._access.replacing() as beneath,
-            remembering(partial(remember, self._index, self._versions.former, beneath.home)),
+            noting_old_files(partial(add_former_row, self._index, self._versions.former, beneath.home)),
         ):
             yield beneath
 

@@ -28,7 +28,7 @@ from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import SPECIAL, kind_of
+from l2sync.store.fs.stat import SPECIAL, kind_of, signature
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
@@ -181,6 +181,15 @@ class Applier:
             signed = self._signed(entries)  # after the sync: the index names only what is durable (decision 32)
         self._result.applied = signed.entries
         return self._result, signed
+
+    def former_rows(self) -> dict[TreePath, Row]:
+        """The rows that the commit may have replaced, each with a signature if its file was seen."""
+        seen = ((job.path, job.row, job.status) for job in self._ended)
+        return self.known | {
+            path: row._replace(signature=signature(status))
+            for path, row, status in seen
+            if row and status and not row.signature
+        }
 
     def _supply_all(self) -> list[Job]:
         """Stage the content that is still lacking. Returns the jobs that are left, in order."""

@@ -360,9 +360,7 @@ class CommitDirectories:
             for item in listing:
                 child, status = TreePath(job.path + b"/" + os.fsencode(item.name)), item.stat(follow_symlinks=False)
                 if annexes_of(self._beneath).has(name(child), status):
-                    reason = (
-                        f"an old file in {display_path(child)} is in use; it follows when that is closed, or merged"
-                    )
+                    reason = f"{display_path(child)} holds an old file; stop what uses that, and merge any write to it"
                 elif kind_of(status, self._special) and not self._ignore(child, item.is_dir()):
                     return None
         return reason

@@ -98,8 +98,13 @@ class Transit:
 
 def is_transit(name: bytes, status: os.stat_result) -> bool:
     """Whether a directory's child is a transit directory."""
+    return has_transit_mode(status) and name.startswith(PREFIX)
+
+
+def has_transit_mode(status: os.stat_result) -> bool:
+    """Whether this is a directory with the owner and the mode of a transit directory."""
     marked = status.st_mode & (stat.S_ISVTX | 0o077) == stat.S_ISVTX and status.st_uid == os.geteuid()
-    return marked and stat.S_ISDIR(status.st_mode) and name.startswith(PREFIX)
+    return marked and stat.S_ISDIR(status.st_mode)
 
 
 def remove_own(transit: int) -> list[bytes]:

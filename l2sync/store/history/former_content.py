@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import struct
 from functools import cached_property
 
@@ -15,6 +16,7 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.holdings import content_digest, read_again
 from l2sync.store.fs.openat import DIRECTORY, stat_beneath
 from l2sync.store.fs.stat import signature, signed_inode, signed_mtime, signed_size
+from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.former_rows import Former, FormerRows
 from l2sync.store.index.index import Index, Row
@@ -42,40 +44,51 @@ class FormerContent:
                 rows.setdefault(key, []).append(one)
         return rows
 
-    def _rows(self, system: System, key: bytes | int, stamp: Stamp | None = None) -> list[Row]:
-        """The rows of a path, or of an inode of this file system. Its ``stamp`` tells it if its path has changed."""
-        rows = list[Row]()
-        for path, row in self._all_rows.get(key, ()):
-            with contextlib.suppress(OSError):  # its file system is gone
-                is_in = covers(system.top, path) if isinstance(system, Annex) else self._beneath.system(path) is system
-                if path == key or is_in or signed_stamp(row) == stamp:
-                    rows.append(row)
-        return rows
+    def _entry(self, system: System, inode: int, stamp: Stamp, path: bytes | None = None) -> Entry | None:
+        """The entry of an inode. Its number alone says least: that is reused, and subvolumes share numbers."""
+        rows = self._all_rows.get(inode, [])[::-1]
+        alike = (row.entry() for _, row in rows if signed_stamp(row) == stamp)
+        touched = (row.entry() for at, row in rows if at == path or (path is None and self._is_in(system, at)))
+        return next(alike, None) or self._noted(system, inode) or next(touched, None)
 
-    def _entry(self, system: System, key: bytes | int, stamp: Stamp, inode: int) -> Entry | None:
-        rows = self._rows(system, key, stamp)
-        if isinstance(key, bytes):  # a conflict's loser is kept under another path than it had
-            rows += (row for _, row in self._all_rows.get(inode, ()) if signed_stamp(row) == stamp)
-        return _own_entry(rows, stamp, inode) or self._noted(system, inode)
+    def _is_in(self, system: System, path: TreePath) -> bool:
+        with contextlib.suppress(OSError):  # its file system is gone
+            return covers(system.top, path) if isinstance(system, Annex) else self._beneath.system(path) is system
+        return False
 
     def is_intact(self, system: System, key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool | None:
         """Whether an open directory's child has its former content; None if that is unknown. Raises OSError.
 
-        ``key``: its former path or inode.
+        ``key``: its former path or inode. `tar` changes a file's inode, and `touch` its stamp.
         """
+        refresh_status(child, directory)  # NFS and FUSE may still show the ctime from before its probe
         if (digest := retired_digest(child)) is not None:
             return content_digest(child, directory, system.xattrs) == digest
         status = stat_beneath(directory, child)
-        if (entry := self._entry(system, key, stamp, status.st_ino)) is None:
-            return False if self._watches.is_broken(status) else None
-        if entry.size != status.st_size:
+        if isinstance(key, int):
+            entry = self._entry(system, key, stamp) or self._noted(system, status.st_ino)
+        else:
+            entry = self._entry(system, status.st_ino, stamp, key)
+        if entry is not None and self._holds(child, directory, entry, stamp):
+            return True
+        # Another file of its path may have had its stamp. So these rows can only show that it is intact.
+        is_certain = isinstance(key, int) or (entry is not None and entry.path == key)
+        others = () if is_certain else self._all_rows.get(key, ())
+        if any(signed_stamp(row) == stamp and self._holds(child, directory, row.entry(), stamp) for _, row in others):
+            return True
+        return False if entry is not None or self._watches.is_broken(status) else None
+
+    def _holds(self, child: bytes, directory: int, entry: Entry, stamp: Stamp) -> bool:
+        if entry.size != stat_beneath(directory, child).st_size:
             return False
         read = read_again(child, directory, entry, self._beneath.home.xattrs, wait=False)
+        if read is None and stamp_of(stat_beneath(directory, child)) == stamp:  # a chmod, say
+            raise OSError(errno.EAGAIN, "it has changed while it was read")
         return read is not None and read.chunks == entry.chunks
 
     def path_of(self, system: System, inode: int, stamp: Stamp) -> TreePath | None:
         """The last path of an old file. Raises OSError."""
-        return None if (entry := self._entry(system, inode, stamp, inode)) is None else entry.path
+        return None if (entry := self._entry(system, inode, stamp)) is None else entry.path
 
     def note_pinned(self, system: System, is_first: bool) -> None:
         """Add to the probes what their files held, since they may stay pinned for months. Raises OSError.
@@ -85,15 +98,13 @@ class FormerContent:
         if not (self._former or is_first or self._watches.has_new):
             return
         references, notes = self._mounts.references(system), dict[int, bytes]()
-        for inode in references.pinned_inodes:
-            if rows := self._rows(system, inode):
-                notes[inode] = _note(rows[-1].entry())
-        for place in references.unnoted():
+        for place, inode in references.pinned_files():
+            if (inode not in self._all_rows and references.note_of(inode) is not None) or retired_digest(name(place)):
+                continue
             with contextlib.suppress(OSError, Unsettled), opened(system.open(parent(place), DIRECTORY)) as fd:
-                inode = (status := stat_beneath(fd, name(place))).st_ino
-                if inode not in references.pinned_inodes or retired_digest(name(place)):
+                if (status := stat_beneath(fd, name(place))).st_ino != inode:
                     continue
-                if (entry := self._entry(system, inode, stamp_of(status), inode)) is None:
+                if (entry := self._entry(system, inode, stamp_of(status))) is None:
                     entry = _as_read(system, name(place), fd)
                     if self._watches.is_broken(status):
                         continue
@@ -110,14 +121,15 @@ class FormerContent:
         return None
 
 
-def remember(index: Index, former: FormerRows, system: System, child: bytes, directory: int) -> None:
+def add_former_row(index: Index, former: FormerRows, system: System, child: bytes, directory: int) -> None:
     """Add the row of a file that a command replaces. The index may lack it. Never raises OSError."""
     with contextlib.suppress(OSError, Unsettled):
         signed = signature(status := stat_beneath(directory, child))
-        rows = [one for one in index.sharing(status.st_ino).items() if one[1].signature == signed]
-        if not rows:
+        sharing = index.sharing(status.st_ino)
+        if not (rows := [one for one in sharing.items() if one[1].signature == signed]):
             entry = _as_read(system, child, directory)
-            rows = [(entry.path, former.row_of(pack_entry(entry), signed))]
+            row = former.row_of(pack_entry(entry), signed)
+            rows = [(path, row) for path in sharing or [entry.path]]  # it takes the place of their outdated rows
         former.add(rows)
 
 
@@ -135,11 +147,3 @@ def _as_read(system: System, child: bytes, directory: int) -> Entry:
 
 def _note(entry: Entry) -> bytes:
     return msgspec.msgpack.encode((entry.path, entry.size, entry.chunks))
-
-
-def _own_entry(rows: list[Row], stamp: Stamp, inode: int) -> Entry | None:
-    """The entry of an old file, among rows that are oldest first. `tar` changes its inode, and `touch` its stamp."""
-    entries = [row.entry() for row in rows]
-    by_inode = [one for one, row in zip(entries, rows, strict=True) if signed_inode(row.signature) == inode]
-    by_stamp = [one for one in (*entries, *by_inode) if (one.size, one.mtime_ns) == stamp]
-    return next(reversed(by_stamp or by_inode), None)

@@ -14,7 +14,7 @@ import secrets
 import shutil
 import stat
 from collections.abc import Iterator
-from functools import cache, partial
+from functools import partial
 from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary, WeakSet
@@ -165,7 +165,7 @@ class MountedFiles:
         self, beneath: Beneath, versions: Versions, mounts: MountSnapshot, content: FormerContent
     ) -> None:
         """Drop the probes, rows and watches that no old file needs any more."""
-        pinned, stuck, is_complete = set[int](), set[int](), False
+        pinned, stuck, noted = set[int](), set[int](), None
         for system in (systems := old_file_areas(beneath)):
             files = stuck_files(system)
             stuck.update(
@@ -177,12 +177,12 @@ class MountedFiles:
                 pinned.update(references.pinned_inodes)
                 content.note_pinned(system, is_first=system not in self._settled)
                 self._settled.add(system)
-            is_complete = not stuck and not versions.has_unsettled(mounts.references(beneath.home))
-        if is_complete:
+            noted = mounts.references(beneath.home).pinned_places
+        paths, inodes = versions.unsettled_paths(stuck_files(beneath.home), noted or ()), stuck | pinned
+        if noted is not None and not paths and not stuck:
             versions.former.clear()
         else:
-            paths, inodes = cache(partial(versions.unsettled_paths, stuck_files(beneath.home))), stuck | pinned
-            versions.former.trim(lambda path, row: path in paths() or signed_inode(row.signature) in inodes)
+            versions.former.trim(lambda path, row: path in paths or signed_inode(row.signature) in inodes)
         self._touched = {child: at for child, at in self._touched.items() if retired_inode(child) in pinned}
         watches_of(beneath).clear(except_for=stuck | pinned)
 

@@ -17,7 +17,7 @@ import re
 import sqlite3
 import stat
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
@@ -64,7 +64,7 @@ from l2sync.store.private_area import STAGING_AREA as STAGING
 from l2sync.store.staging.old_file_watches import watches_of
 from l2sync.store.staging.references import Candidate, References, relink_lock
 from l2sync.store.staging.retired_files import retire, retire_or_remove, retiring_into
-from l2sync.store.staging.retired_names import Stamp, candidate, outdated_stamp, stamp_of
+from l2sync.store.staging.retired_names import NO_CONTENT, Stamp, candidate, outdated_stamp, stamp_of
 from l2sync.store.staging.stuck_files import StuckFiles, stuck_files
 from l2sync.store.staging.sweep import IsIntact, MountSnapshot, sweep
 
@@ -126,9 +126,10 @@ class Versions:
         """Whether a bind mount may still write to a kept file that no probe names. Raises OSError."""
         return not self._unsettled.keys() <= references.pinned_places
 
-    def unsettled_paths(self, stuck: StuckFiles) -> set[bytes]:
-        """The paths of the kept files that are yet to be compared with their former rows."""
-        return {parent(place)[len(AREA) + 1 :] for place in self._unsettled if not stuck.is_for_good(place)}
+    def unsettled_paths(self, stuck: StuckFiles, pinned: Container[bytes]) -> set[bytes]:
+        """The paths of the kept files that need their former rows. ``pinned``: the places of those that have notes."""
+        places = (place for place in self._unsettled if place not in pinned and not stuck.is_for_good(place))
+        return {parent(place)[len(AREA) + 1 :] for place in places}
 
     @property
     def brief(self) -> bool:
@@ -254,7 +255,7 @@ class Versions:
             return True
         written[status.st_ino] = path
         self._unsettled[place] = outdated_stamp(stamp) if has_stamp else stamp
-        self._remove(beneath, place, Kind.FILE)
+        self._remove(beneath, place, Kind.FILE, NO_CONTENT)
         self.recount()
         return False
 
@@ -263,13 +264,13 @@ class Versions:
         with contextlib.suppress(sqlite3.OperationalError):  # a full disk; the next start then checks more files
             self._index.set_meta(key, str(self._settled_ns))
 
-    def _remove(self, beneath: Beneath, place: TreePath, kind: Kind) -> None:
+    def _remove(self, beneath: Beneath, place: TreePath, kind: Kind, digest: bytes = b"") -> None:
         with contextlib.suppress(OSError), Directories(beneath) as directories:
             directory = directories.get(parent(place))
             if place in self._unsettled:
                 try:
                     with retiring_into(beneath):
-                        retire(name(place), directory, self._unsettled[place])
+                        retire(name(place), directory, self._unsettled[place], digest=digest)
                 except OSError:
                     self.recount()
                     raise

@@ -22,8 +22,12 @@ Former: TypeAlias = tuple[TreePath, Row]
 _TABLE = "CREATE TABLE IF NOT EXISTS former_rows(record BLOB NOT NULL)"
 _RECORD = msgspec.msgpack.Decoder(list[tuple[TreePath, bytes, bytes]])
 """Path, packed entry and signature of each file."""
-_SLACK = 10_000
-"""Rows that may pile up before `trim` sorts them out."""
+_SLACK = 4 << 20
+"""Bytes that may pile up before `trim` sorts the rows out."""
+_INODE_END = 8
+"""A signature begins with the inode."""
+_ROW_SIZE = 400
+"""Bytes of memory, besides the packed entry."""
 
 
 class FormerRows:
@@ -33,7 +37,7 @@ class FormerRows:
         self._index = index
         self._rows: list[Former] | None = None
         self._trimmed = 0
-        """Their number after the last `trim`."""
+        """Their bytes after the last `trim`."""
         self._has_table = False
 
     @property
@@ -51,7 +55,12 @@ class FormerRows:
                 for path, packed, signature in _RECORD.decode(record):
                     unpack_entry(expand(packed))
                     rows.append((path, self.row_of(packed, signature)))
+        with suppress(ValueError, struct.error):  # a full disk is relieved before a killed commit is recovered
+            rows += (one for one in self._journaled() if one[1].kind is Kind.FILE)
         return rows
+
+    def _journaled(self) -> Iterable[Former]:
+        return self._index.rows({entry.path for entry in self._index.journal.entries()}).items()
 
     def row_of(self, packed: bytes, signature: bytes) -> Row:
         """A row of a regular file that is not in the index."""
@@ -69,7 +78,7 @@ class FormerRows:
 
     def add_journaled(self) -> None:
         """Add the rows that a killed commit may have replaced. Call this before the index learns of that."""
-        self.add(self._index.rows({entry.path for entry in self._index.journal.entries()}).items())
+        self.add(self._journaled())
 
     def clear(self) -> None:
         """Remove all."""
@@ -77,12 +86,13 @@ class FormerRows:
             self._replace([])
 
     def trim(self, is_needed: Callable[[TreePath, Row], bool]) -> None:
-        """Remove the others, if many have been added."""
-        if len(self.rows) > 2 * self._trimmed + _SLACK:
-            self._replace([one for one in self.rows if is_needed(*one)])
+        """If much has been added, keep only the last row of each needed file."""
+        if _size(self.rows) > 2 * self._trimmed + _SLACK:
+            last = {(path, row.signature[:_INODE_END]): (path, row) for path, row in self.rows if is_needed(path, row)}
+            self._replace(list(last.values()))
 
     def _replace(self, rows: list[Former]) -> None:
-        self._rows, self._trimmed = rows, len(rows)
+        self._rows, self._trimmed = rows, _size(rows)
         with suppress(sqlite3.OperationalError):
             if not rows:
                 self._index.lazily("DELETE FROM former_rows", [()])
@@ -90,6 +100,10 @@ class FormerRows:
             with self._index.transaction():
                 self._index.execute("DELETE FROM former_rows")
                 self._index.execute("INSERT INTO former_rows VALUES(?)", (_record(rows),))
+
+
+def _size(rows: list[Former]) -> int:
+    return sum(len(row.packed) + _ROW_SIZE for _, row in rows)
 
 
 def _record(rows: list[Former]) -> bytes:

@@ -66,9 +66,9 @@ class Listing:
             return True
         if self._ignore.any_above(path) or (path.find(PREFIX) >= 0 and self._in_transit(path)):
             return True
-        return not self._annexes.is_empty and any(map(self._is_renamed_annex, ancestors(path)))
+        return not self._annexes.is_empty and any(map(self._is_renamed_private, ancestors(path)))
 
-    def _is_renamed_annex(self, path: TreePath) -> bool:
+    def _is_renamed_private(self, path: TreePath) -> bool:
         if path not in self._renamed:
             self._renamed[path] = False
             with contextlib.suppress(OSError), opened(self._beneath.open(path, os.O_PATH | os.O_NOFOLLOW)) as fd:
@@ -92,8 +92,8 @@ class Listing:
         return is_transit(child, status) or self._annexes.has(child, status)
 
     def is_private(self, path: TreePath, status: os.stat_result) -> bool:
-        """Whether this is the agent's private directory or an annex, whatever its name."""
-        if status.st_mode & stat.S_ISVTX and self._annexes.has(b"", status):
+        """Whether this is the agent's private directory or an annex, whatever its name. An annex is noted as found."""
+        if status.st_mode & stat.S_ISVTX and self._annexes.has(split_path(path)[1] if path else b"", status):
             self._conclusions.found.transits.add(path)
             return True
         return status.st_ino in self._private and self._beneath.is_private(status)

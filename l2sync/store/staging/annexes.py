@@ -20,7 +20,7 @@ from l2sync.modtree import PRIVATE, TreePath, name, parent
 from l2sync.store.fs.descriptor import Descriptor, opened
 from l2sync.store.fs.file_handle import set_time
 from l2sync.store.fs.openat import DIRECTORY, NOT_THERE, RENAME_NOREPLACE, open_beneath, rename_beneath, rewound
-from l2sync.store.fs.transit import MODE, PREFIX, Transit, domain_of, is_transit, remove_transit
+from l2sync.store.fs.transit import MODE, PREFIX, Transit, domain_of, has_transit_mode, remove_transit
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import RETIRED
@@ -57,15 +57,13 @@ class Annex(System):
                 if ((status := os.fstat(fd)).st_dev, status.st_ino) != (self.device, self.private_inode):
                     raise FileNotFoundError
                 self.open_again(os.dup(fd))
-        if not is_transit(PREFIX, os.fstat(self.fd)):
+        if not has_transit_mode(os.fstat(self.fd)):
             seize_areas(self.fd, MODE)
 
     def remove(self) -> bool:
         """Remove it, unless it holds an old file. Returns whether it is no annex any more. Raises OSError."""
-        for area in _AREAS:
-            with suppress(FileNotFoundError, NotADirectoryError), opened(open_beneath(self.fd, area, DIRECTORY)) as fd:
-                if any(child.startswith(_OWN) for child in map(os.fsencode, os.listdir(fd))):
-                    return False
+        if _holds_old_files(self.fd):
+            return False
         for area in _AREAS:
             with suppress(OSError):
                 os.rmdir(area, dir_fd=self.fd)
@@ -113,12 +111,15 @@ class Annexes:
     def has(self, child: bytes, status: os.stat_result) -> bool:
         """Whether a directory's child is an annex: two of name, mode and inode must say so."""
         is_known = status.st_ino in (self._known or ()) or (status.st_dev, status.st_ino) in self._found
-        signs = is_known + bool(NAME.fullmatch(child)) + is_transit(PREFIX, status)
+        signs = is_known + bool(NAME.fullmatch(child)) + has_transit_mode(status)
         return stat.S_ISDIR(status.st_mode) and signs >= 2
 
     def adopt(self, path: TreePath, fd: int) -> bool:
         """Add an open directory, unless it is in a read-only snapshot. Returns False if it is no annex."""
         if not self.has(name(path), status := os.fstat(fd)):
+            return False
+        if not NAME.fullmatch(name(path)) and not _holds_old_files(fd):  # another directory has got its inode number
+            self._forget(status.st_dev, status.st_ino)
             return False
         if os.access(b".", os.W_OK, dir_fd=fd, effective_ids=True):
             if (key := (status.st_dev, status.st_ino)) not in self._found:
@@ -149,8 +150,12 @@ class Annexes:
         for annex in self.all() if among is None else among:
             with suppress(OSError):
                 if annex.remove():
-                    self._found.pop((annex.device, annex.private_inode)).close()
-                    (self._known or {}).pop(annex.private_inode, None)
+                    self._forget(annex.device, annex.private_inode)
+
+    def _forget(self, device: int, inode: int | None) -> None:
+        if (annex := self._found.pop((device, inode), None)) is not None:
+            annex.close()
+        (self._known or {}).pop(inode, None)
 
     def close(self) -> None:
         """Close all, until they are used again: they would keep their file systems from being unmounted."""
@@ -189,13 +194,21 @@ def old_file_areas(beneath: Beneath) -> list[System]:
     return [*beneath.systems, *annexes_of(beneath).all()]
 
 
+def _holds_old_files(annex: int) -> bool:
+    for area in _AREAS:
+        with suppress(FileNotFoundError, NotADirectoryError), opened(open_beneath(annex, area, DIRECTORY)) as fd:
+            if any(child.startswith(_OWN) for child in map(os.fsencode, os.listdir(fd))):
+                return True
+    return False
+
+
 def _places_above(beneath: Beneath, directory: int) -> list[Descriptor]:
     """The top of an open directory's domain, and the nearest directory of the tree. Empty if it is not in the tree."""
     tops, domain = [os.fstat(system.fd) for system in beneath.systems], domain_of(directory)
     places, is_in_domain, at = list[Descriptor](), True, Descriptor(os.dup(directory))
     while not beneath.is_private(status := os.fstat(at)):
         is_in_domain = is_in_domain and domain_of(at) == domain
-        if is_in_domain and not is_transit(PREFIX, status):
+        if is_in_domain and not has_transit_mode(status):
             places = [at, *places[-1:]]
         if any(os.path.samestat(status, top) for top in tops):
             return places

@@ -57,7 +57,8 @@ class _Probed:
 
     def add(self, probe: Probe, records: Iterable[Record]) -> None:
         for one in records:
-            self.by_inode[one.inode] = probe
+            if one.place or one.inode not in self.by_inode:  # the probe of its last name has its note
+                self.by_inode[one.inode] = probe
             if one.place:
                 self.by_place[one.place], self.inodes[one.place] = probe, one.inode
 
@@ -124,9 +125,9 @@ class References:
         """The inodes that something may refer to."""
         return self._kept.pinned.by_inode.keys()
 
-    def unnoted(self) -> list[TreePath]:
-        """The places of the pinned files that have no note."""
-        return [TreePath(place) for place, inode in self._kept.pinned.inodes.items() if self.note_of(inode) is None]
+    def pinned_files(self) -> list[tuple[TreePath, int]]:
+        """The places and inodes of the files that something may refer to."""
+        return [(TreePath(place), inode) for place, inode in self._kept.pinned.inodes.items()]
 
     @cached_property
     def postponed(self) -> set[bytes]:

@@ -17,7 +17,7 @@ Stamp: TypeAlias = tuple[int, int]
 HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)(?:-([0-9a-f]{32}))?")
 """The name of a rescued file's directory in the quarantine, with its stamp and, if it could be read, its digest."""
 RETIRED_NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
-_NO_CONTENT = b"0" * 32
+NO_CONTENT = b"0" * 32
 """The digest of a file that is to count as written."""
 _DIGEST = re.compile(rb"-([0-9a-f]{32})[0-9a-f]{8}\Z")
 
@@ -49,5 +49,5 @@ def candidate(place: TreePath, status: os.stat_result) -> Candidate:
     """A file for a probe. If a power failure costs it its place, only a retired one may be dropped."""
     if parent(place) == RETIRED_AREA:
         return Candidate(place, status, name(place))
-    stamp, unique = outdated_stamp(stamp_of(status)), _NO_CONTENT + secrets.token_hex(4).encode()
+    stamp, unique = outdated_stamp(stamp_of(status)), NO_CONTENT + secrets.token_hex(4).encode()
     return Candidate(place, status, retired_name(status.st_dev, status.st_ino, stamp, unique))

@@ -9,6 +9,7 @@ import secrets
 from binascii import hexlify
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import takewhile
 from typing import TypeAlias
 
@@ -25,6 +26,7 @@ from l2sync.store.fs.transit import HIDDEN
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.journal import Noted
 from l2sync.store.private_area import _STAGING, STAGING_AREA
+from l2sync.store.root.ballast import with_ballast
 from l2sync.store.root.marker import make_private
 from l2sync.store.root.root_guard import no_room, pausing
 from l2sync.store.staging.aside import bring_aside
@@ -141,7 +143,7 @@ class StagedBatch:
         known = self._nested.get(system.top)
         if known is not None and known[0] == system.device:
             return known[1]
-        fd = _area(system, self.label.encode())
+        fd = with_ballast(system, partial(_area, system, self.label.encode()))
         if known is not None:
             self._left.append((system.top, known[1]))
         self._nested[system.top] = system.device, fd

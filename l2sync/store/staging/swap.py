@@ -73,7 +73,7 @@ CheckContent: TypeAlias = Callable[[bytes, int, os.stat_result], bool]
 """Whether a child of an open directory, with this status, has no write that the status hides. Raises OSError."""
 
 _check_content = ContextVar[CheckContent | None]("check_content", default=None)
-_remember = ContextVar[Callable[[bytes, int], None] | None]("remember", default=None)
+_note_old_file = ContextVar[Callable[[bytes, int], None] | None]("note", default=None)
 _divert = ContextVar[Divert | None]("divert", default=None)
 _diverted = ContextVar[frozenset[tuple[int, int]]]("diverted", default=frozenset())
 _MOST_TIMES = 16
@@ -136,8 +136,8 @@ def _guarding(child: bytes, directory: int, expected: os.stat_result) -> Iterato
         watch_old_file(file.fd, file.status)
         guard = FileGuard(file)
     with guard:
-        if (remember := _remember.get()) is not None:
-            remember(child, directory)
+        if (note := _note_old_file.get()) is not None:
+            note(child, directory)
         if (check := _check_content.get()) is not None and not check(child, directory, expected):
             raise Raced
         yield _Old(expected, guard)
@@ -154,13 +154,13 @@ def checking_content(check: CheckContent) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def remembering(remember: Callable[[bytes, int], None]) -> Iterator[None]:
+def noting_old_files(note: Callable[[bytes, int], None]) -> Iterator[None]:
     """Within the block, this function is given each regular file that is about to lose a name, with its directory."""
-    token = _remember.set(remember)
+    token = _note_old_file.set(note)
     try:
         yield
     finally:
-        _remember.reset(token)
+        _note_old_file.reset(token)
 
 
 def put(

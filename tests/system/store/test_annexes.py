@@ -129,7 +129,7 @@ def test_a_reader_keeps_only_the_subvolume_from_being_removed(s):
         change(s, "chmod 750 .")
         change(s, "chmod 755 .; chown 1000 .")
         s.here.rmdir()
-        assert "is in use" in s.b.mirror(s.a).failed[b"d"] and s.b.scan() == []
+        assert "holds an old file" in s.b.mirror(s.a).failed[b"d"] and s.b.scan() == []
     assert notices(s.b) == [] and not annexes(s)
     assert not s.b.receive(s.a, [s.a.entries[b"d"]]).failed and not s.there.exists()
 
@@ -209,6 +209,32 @@ def test_a_commit_in_many_subvolumes_takes_few_descriptors(s, monkeypatch):
     monkeypatch.setattr(os, "rename", rename)
     change(s, "rm */file")
     assert 0 < max(counts) < 100 and not annexes(s)
+
+
+def test_equal_inode_numbers_of_two_subvolumes_are_not_confused(site):  # noqa: F811
+    s = site("btrfs")
+    (top := s.b.root / "top").write_text("in the root")
+    for number in range(top.stat().st_ino):
+        (file := s.there / str(number)).write_text("in the subvolume")
+        if file.stat().st_ino == top.stat().st_ino:
+            break
+    assert file.stat().st_ino == top.stat().st_ino and not s.a.mirror(s.b).failed
+    with open(top):
+        for command in ("echo new >../top", f"echo new >{file.name}"):
+            change(s, command)
+            assert notices(s.b) == []
+        restart(s.b)
+    assert notices(s.b) == []
+
+
+def test_a_directory_with_the_mode_and_the_inode_number_of_a_former_annex_stays(s):
+    (s.there / "sub").chmod(0o1700)
+    s.b.scan()
+    s.b.store.index.set_meta("annexes", str((s.there / "sub").stat().st_ino))
+    restart(s.b)
+    assert s.b.scan() == [] and notices(s.b) == []
+    (s.there / "sub/new").touch()
+    assert b"d/sub/new" in {entry.path for entry in s.b.scan()}
 
 
 def test_what_a_person_puts_into_an_annex_goes_aside(s):

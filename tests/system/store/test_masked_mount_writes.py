@@ -25,6 +25,7 @@ from tests.system.store.test_invisible_mounts import (
 )
 from tests.system.store.test_late_mounts import NAMES, pair  # noqa: F401
 from tests.system.store.test_mounted_files import notices, write_keeping_size_and_time
+from tests.system.store.test_rename_domains import disks, site  # noqa: F401
 from tests.unit.store.history.test_resolve_conflict import FILE, in_conflict, keep
 
 pytestmark = pytest.mark.root
@@ -192,6 +193,82 @@ def test_files_of_one_size_and_time_are_not_confused_after_a_restart(pair):  # n
         b.mirror(a)
     restart(b)
     assert notices(b) == [] and not left_over(b)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("keep_ns", [0, DAY])
+def test_cached_attributes_are_no_write(site, keep_ns):  # noqa: F811
+    s = site("bindfs", keep_versions_ns=keep_ns)
+    for content in ("first", "second"):
+        (s.here / "file").write_text(content)
+        s.sync()
+    restart(s.b)
+    time.sleep(0.02)  # file times have a coarse clock
+    assert notices(s.b) == [] and not [*left_over(s.b), *s.b.store.warnings]
+    assert len(s.b.store.history.versions()) == bool(keep_ns)
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_a_chmod_during_the_reading_is_no_write(pair):  # noqa: F811
+    a, b = pair
+    (a.root / "file").write_text("second")
+    b.mirror(a)
+    restart(b)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(former_content, "read_again", lambda *_, **__: None)
+        assert notices(b) == []
+    assert notices(b) == [] and len(b.store.history.versions()) == 1
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_a_restore_after_a_commit_that_met_a_local_edit(pair):  # noqa: F811
+    a, b = pair
+    (a.root / "file").write_text("second")
+    b.mirror(a)
+    (a.root / "file").write_text("third")
+    (b.root / "file").write_text("a local edit")
+    assert b.mirror(a).changed
+    b.store.history.restore(b"file", None)
+    restart(b)
+    assert notices(b) == [] and len(b.store.history.versions()) == 2
+
+
+def test_the_write_to_a_file_whose_row_had_no_signature(pair):  # noqa: F811
+    a, b = pair
+    b.store.index.set_signatures([(b"file", b"")])
+    (a.root / "file").write_text("second")
+    with detached(b.root / "file") as inside:
+        assert not b.mirror(a).failed
+        write_keeping_size_and_time(inside, "other file")
+    restart(b)
+    assert rescued_text(b) == "other file"
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_an_open_version_is_not_taken_for_a_later_one_with_its_size_and_time(pair):  # noqa: F811
+    def write(content):
+        (a.root / "file").write_text(content)
+        os.utime(a.root / "file", (5, 5))
+        b.mirror(a)
+
+    a, b = pair
+    write("one")
+    notices(b)
+    with open(b.root / "file"):
+        write("two")
+        notices(b)
+        restart(b)
+        write("six")
+    assert notices(b) == [] and len(b.store.history.versions()) == 3
+
+
+def test_no_rows_pile_up_where_no_probe_works(pair):  # noqa: F811
+    a, b = pair
+    with without("hard links"):
+        for content in ("second", "third"):
+            (a.root / "file").write_text(content)
+            b.mirror(a)
+            assert notices(b) == [] and not FormerRows(b.store.index).rows
 
 
 def test_no_old_file_is_read_that_could_be_watched(pair, monkeypatch, reads):  # noqa: F811

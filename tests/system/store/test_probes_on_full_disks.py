@@ -63,6 +63,17 @@ def test_deleted_files_are_freed(tmp_path, kind, refills, is_nested):
         assert not [*left_over(b), *b.root.glob("d/.l2sync/retired/*"), *b.store.warnings]
 
 
+def test_a_full_crossed_mount_takes_a_deletion(tmp_path):
+    with on_a_small_disk(tmp_path, "ext4", True) as (a, b, filler):
+        fill(filler)
+        with contextlib.suppress(OSError):
+            for number in range(1000):
+                filler.with_name(str(number)).mkdir()
+        subprocess.run("rm d/*", shell=True, cwd=a.root, check=True)
+        assert not b.mirror(a).failed and b.store.health() is None
+        assert not list(b.root.glob("d/.l2sync/retired/*"))
+
+
 def test_a_probe_without_space_for_its_manifest_outlasts_a_restart(tmp_path):
     with on_a_small_disk(tmp_path, "tmpfs", False) as (a, b, filler), contextlib.ExitStack() as stack:
         inside = stack.enter_context(detached(b.root / "d/0"))
