@@ -27,6 +27,7 @@ from l2sync.store.staging.sweep import MountSnapshot
 
 _NOTE = msgspec.msgpack.Decoder(tuple[bytes, int, bytes])
 """Path, size and chunks."""
+_PATHLESS = b"inode-%d"
 
 
 class FormerContent:
@@ -59,7 +60,7 @@ class FormerContent:
     def is_intact(self, system: System, key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool | None:
         """Whether an open directory's child has its former content; None if that is unknown. Raises OSError.
 
-        ``key``: its former path or inode. `tar` changes a file's inode, and `touch` its stamp.
+        ``key``: its former path or inode. `touch` changes a file's stamp.
         """
         refresh_status(child, directory)  # NFS and FUSE may still show the ctime from before its probe
         if (digest := retired_digest(child)) is not None:
@@ -77,6 +78,32 @@ class FormerContent:
         if any(signed_stamp(row) == stamp and self._holds(child, directory, row.entry(), stamp) for _, row in others):
             return True
         return False if entry is not None or self._watches.is_broken(status) else None
+
+    def is_intact_copy(self, place: TreePath, path: TreePath, directory: int, has_row: bool) -> bool | None:
+        """As `is_intact`, for a kept version that is a copy, as after `tar x`: its inode may be another old file's.
+
+        ``has_row``: whether its original is among the former rows.
+        """
+        system, child = self._beneath.home, name(place)
+        refresh_status(child, directory)
+        stamp, entries = stamp_of(status := stat_beneath(directory, child)), list[Entry]()
+        if inode := self._mounts.references(system).inode_at(place):
+            entries += filter(None, [self._entry(system, inode, stamp, path)])
+        if has_row:
+            entries += (row.entry() for _, row in self._all_rows.get(path, ()))
+            entries += self._pathless.get(stamp[0], ())
+        if entries:
+            return any(self._holds(child, directory, entry, stamp) for entry in entries)
+        return False if self._watches.is_broken(status) else None
+
+    @cached_property
+    def _pathless(self) -> dict[int, list[Entry]]:
+        """The entries of the old files that the index lacked, by size."""
+        entries = dict[int, list[Entry]]()
+        for path, row in self._former:
+            if path == _PATHLESS % signed_inode(row.signature):
+                entries.setdefault(signed_size(row.signature), []).append(row.entry())
+        return entries
 
     def _holds(self, child: bytes, directory: int, entry: Entry, stamp: Stamp) -> bool:
         if entry.size != stat_beneath(directory, child).st_size:
@@ -141,7 +168,7 @@ def signed_stamp(row: Row) -> Stamp:
 def _as_read(system: System, child: bytes, directory: int) -> Entry:
     """The entry of a file whose path is unknown. Raises OSError, Unsettled."""
     status, chunks, *_ = hash_file(child, directory, system.xattrs, wait=False)
-    path = TreePath(b"inode-%d" % status.st_ino)
+    path = TreePath(_PATHLESS % status.st_ino)
     return Entry(path=path, kind=Kind.FILE, size=status.st_size, mtime_ns=status.st_mtime_ns, chunks=chunks)
 
 

@@ -14,7 +14,6 @@ import secrets
 import shutil
 import stat
 from collections.abc import Iterator
-from functools import partial
 from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary, WeakSet
@@ -128,7 +127,7 @@ class MountedFiles:
     def settle(self, beneath: Beneath, versions: Versions) -> None:
         """Remove the retired files, or move them to the quarantine, and then `check`. Never raises OSError."""
         content, rescued = FormerContent(beneath, mounts := MountSnapshot(), versions.former), list[bytes]()
-        paths = versions.settle(beneath, mounts, partial(content.is_intact, beneath.home))
+        paths = versions.settle(beneath, mounts, content)
         touched = self._touched
 
         def rescue(system: System, child: bytes, directory: int, stamp: Stamp) -> None:

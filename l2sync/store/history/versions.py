@@ -55,7 +55,7 @@ from l2sync.store.fs.stat import (
     signed_size,
     without_ctime,
 )
-from l2sync.store.fs.statx import refresh_status
+from l2sync.store.fs.statx import birth_time, refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.former_rows import FormerRows
 from l2sync.store.index.index import Index, Row
@@ -66,11 +66,11 @@ from l2sync.store.staging.references import Candidate, References, relink_lock
 from l2sync.store.staging.retired_files import retire, retire_or_remove, retiring_into
 from l2sync.store.staging.retired_names import NO_CONTENT, Stamp, candidate, outdated_stamp, stamp_of
 from l2sync.store.staging.stuck_files import StuckFiles, stuck_files
-from l2sync.store.staging.sweep import IsIntact, MountSnapshot, sweep
+from l2sync.store.staging.sweep import MountSnapshot, sweep
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions
-from .former_content import signed_stamp
+from .former_content import FormerContent, signed_stamp
 from .kept import AREA, Kept
 from .kept_content import KeptContent
 from .opened_directories import former_access
@@ -121,6 +121,10 @@ class Versions:
         """The kept files that a bind mount may still write to, by place."""
         self._first_stamps: dict[TreePath, Stamp] = {}
         """Of those that were touched, mounted or open: the stamps with which they left the tree."""
+        self._overdue: set[TreePath] = set()
+        """The places of unsettled copies that are to be removed. Only there can they be compared."""
+        self._has_made_copy = False
+        """Since `_SETTLED`. That time must pass a copy before its original's row goes."""
 
     def has_unsettled(self, references: References) -> bool:
         """Whether a bind mount may still write to a kept file that no probe names. Raises OSError."""
@@ -159,6 +163,7 @@ class Versions:
 
     def note(self, kept: Kept, is_copy: bool = False) -> None:
         """Add a version that was kept."""
+        self._has_made_copy |= is_copy
         if kept.kind is Kind.FILE and not is_copy:
             self._unsettled[kept.place] = kept.size, kept.mtime_ns
         if self._known is not None:
@@ -186,7 +191,7 @@ class Versions:
                 self._unsettled, self._is_counted = found | self._unsettled, True
         return self._known
 
-    def settle(self, beneath: Beneath, mounts: MountSnapshot, is_intact: IsIntact) -> dict[int, TreePath]:
+    def settle(self, beneath: Beneath, mounts: MountSnapshot, content: FormerContent) -> dict[int, TreePath]:
         """Retire the kept files that were written to. Returns their paths, by inode. Never raises OSError."""
         if not self._is_counted:
             self.recount()
@@ -194,23 +199,27 @@ class Versions:
         written, final = dict[int, TreePath](), list[Candidate]()
         references, watches = mounts.references(beneath.home), watches_of(beneath)
         with contextlib.suppress(OSError):
-            had_any = self.has_unsettled(references)
+            had_any = self._has_made_copy or self.has_unsettled(references)
             for place in [place for place in self._unsettled if place not in references.postponed]:
                 try:
-                    if (status := self._check(beneath, place, mounts, is_intact, written)) is not None:
+                    if (status := self._check(beneath, place, mounts, content, written)) is not None:
                         final.append(candidate(place, status))
                 except OSError as error:
                     references.note_failure(place, error)
             for (place, status, _), fd in references.unreferenced(final):
                 is_known = references.was_pinned(place) or watches.is_unbroken(status)  # `_check` reads the released
                 try:
-                    if is_known or self._is_intact(beneath, place, fd, is_intact, written):
+                    if is_known or self._is_intact(beneath, place, fd, content, written):
                         watches.remove(status)
                         del self._unsettled[place]
                 except OSError as error:
                     references.note_failure(place, error)
             if had_any and self._is_counted and not self.has_unsettled(references):
                 self._save_time(_SETTLED)
+                self._has_made_copy = False
+        for place in self._overdue - self._unsettled.keys():
+            self._overdue.remove(place)
+            self._remove(beneath, place, Kind.FILE)
         stuck_files(beneath.home).keep_only(AREA, self._unsettled)
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
         return written
@@ -220,7 +229,7 @@ class Versions:
         beneath: Beneath,
         place: TreePath,
         mounts: MountSnapshot,
-        is_intact: IsIntact,
+        content: FormerContent,
         written: dict[int, TreePath],
     ) -> os.stat_result | None:
         """Retire an unsettled file if it was written to. Returns its status if it is final. Raises OSError."""
@@ -230,14 +239,14 @@ class Versions:
             if is_pinned and stamp_of(status) == stamp:
                 return None
             is_final = not is_pinned and mounts.is_final(place, fd, stamp)
-            if is_final and place not in self._first_stamps and not references.was_pinned(place):
-                return status
             if is_final and watches_of(beneath).is_unbroken(status):
+                return status
+            if is_final and not (place in self._first_stamps or references.was_pinned(place) or _is_copy(place, fd)):
                 return status
             self._first_stamps.setdefault(place, stamp)
             if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp and not is_final:
                 return None
-            if not self._is_intact(beneath, place, fd, is_intact, written):
+            if not self._is_intact(beneath, place, fd, content, written):
                 return None
             self._unsettled[place] = stamp_of(status)
             return status if not is_pinned and mounts.is_final(place, fd, stamp_of(status)) else None
@@ -245,12 +254,16 @@ class Versions:
         return None
 
     def _is_intact(
-        self, beneath: Beneath, place: TreePath, directory: int, is_intact: IsIntact, written: dict[int, TreePath]
+        self, beneath: Beneath, place: TreePath, directory: int, content: FormerContent, written: dict[int, TreePath]
     ) -> bool:
         """Compare an unsettled file with what was kept, and retire it if it differs. Raises OSError."""
         stamp, status = self._unsettled[place], os.lstat(name(place), dir_fd=directory)
         path, has_stamp = TreePath(parent(place)[len(AREA) + 1 :]), stamp_of(status) == stamp
-        intact = is_intact(path, name(place), directory, self._first_stamps.get(place, stamp))
+        if _is_copy(place, directory):
+            has_row = _kept_ns(place) >= self._settled_ns and not stuck_files(beneath.home).is_for_good(place)
+            intact = content.is_intact_copy(place, path, directory, has_row)
+        else:
+            intact = content.is_intact(beneath.home, path, name(place), directory, self._first_stamps.get(place, stamp))
         if has_stamp if intact is None else intact:
             return True
         written[status.st_ino] = path
@@ -268,6 +281,9 @@ class Versions:
         with contextlib.suppress(OSError), Directories(beneath) as directories:
             directory = directories.get(parent(place))
             if place in self._unsettled:
+                if not digest and _is_copy(place, directory):
+                    self._overdue.add(place)
+                    return
                 try:
                     with retiring_into(beneath):
                         retire(name(place), directory, self._unsettled[place], digest=digest)
@@ -668,6 +684,16 @@ def _former_stamp(beneath: Beneath, kept: Kept, stamps: Mapping[tuple[TreePath, 
         if kept.kept_ns < kept.mtime_ns <= status.st_ctime_ns:  # else it came with a time in the future
             return kept.size, kept.kept_ns
     return kept.size, kept.mtime_ns
+
+
+def _kept_ns(place: TreePath) -> int:
+    return 0 if (named := _named(parent(place), name(place))) is None else named[1]
+
+
+def _is_copy(place: TreePath, directory: int) -> bool:
+    """Whether a kept file in this open directory is younger than its name says. Raises OSError."""
+    with opened(os.open(name(place), os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)) as fd:
+        return birth_time(fd) > _kept_ns(place)
 
 
 def _prune(place: TreePath, directories: Directories) -> None:

@@ -149,6 +149,10 @@ class References:
         """Whether a file has just been released. Its content must be compared: a write can keep size and time."""
         return place in self._kept.released.by_place
 
+    def inode_at(self, place: bytes) -> int | None:
+        """The inode that a pinned or released file had at its probe."""
+        return self._kept.pinned.inodes.get(place) or self._kept.released.inodes.get(place)
+
     def note_failure(self, place: bytes, error: OSError) -> None:
         """A file's check has failed. If it was released, its probe stays."""
         self._stuck.add(place, error)

@@ -29,15 +29,13 @@ from .stuck_files import stuck_files
 
 Remove: TypeAlias = Callable[[bytes, int], None]
 """Disposes of a child of an open directory for good. Raises OSError."""
-IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool | None]
-"""Whether an open directory's child has the content that it had at a path, with a stamp; None if that is unknown."""
 
 
 class Rescue(NamedTuple):
     """What a sweep does with a child of an open directory that may have been written to. Both raise OSError."""
 
     is_intact: Callable[[System, int, bytes, int, Stamp], bool | None]
-    """As `IsIntact`, by its former inode."""
+    """Whether it has the content that its former inode had with a stamp; None if that is unknown."""
     move: Callable[[System, bytes, int, Stamp], None]
     """Moves it to a safe place."""
 

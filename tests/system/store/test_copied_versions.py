@@ -1,0 +1,120 @@
+"""Kept versions that `tar x` has replaced by copies before they were settled. Their inode numbers mean nothing."""
+
+from __future__ import annotations
+
+import os
+import time
+
+import pytest
+
+from l2sync.base.time_units import DAY
+from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.statx import birth_time
+from l2sync.store.index.former_rows import FormerRows
+from tests.system.store.test_invisible_mounts import detached, left_over, over_the_root, rescued_text, restart
+from tests.system.store.test_mounted_files import notices, write_keeping_size_and_time
+from tests.system.store.test_rename_domains import disks, site  # noqa: F401
+
+pytestmark = pytest.mark.root
+
+
+@pytest.fixture
+def pair(replica):
+    a, b = replica("a"), replica("b", keep_versions_ns=DAY)
+    with opened(os.open(b.root, os.O_PATH)) as fd:
+        if not birth_time(fd):
+            pytest.skip("the file system has no birth times")
+    write(a, b, "first")
+    return a, b
+
+
+def write(a, b, text):
+    (a.root / "file").write_text(text)
+    assert not b.mirror(a).failed
+
+
+def versions(b):
+    return [b.root / os.fsdecode(one.place) for one in b.store.history.versions()]
+
+
+def unpack_with_new_inodes(b):
+    with opened(os.open(versions(b)[0], os.O_PATH)):  # so that its number isn't reused
+        over_the_root(b, "tar cf ../tar --format=posix .l2sync/versions && tar xf ../tar")
+
+
+def renumber(b, inodes):
+    """Change the former rows as if the copies had got the numbers of other old files, as is usual on ext4."""
+    former = FormerRows(b.store.index)
+    rows = [
+        (path, former.row_of(row.packed, inode.to_bytes(8, "big") + row.signature[8:]))
+        for (path, row), inode in zip(former.rows, inodes, strict=True)
+    ]
+    former.clear()
+    former.add(rows)
+    with b.store.index.transaction():
+        pass
+
+
+def expire(b, monkeypatch):
+    now = time.time_ns
+    monkeypatch.setattr(time, "time_ns", lambda: now() + 2 * DAY)
+    b.scan()
+
+
+@pytest.mark.parametrize("has_expired", [False, True], ids=["kept", "expired"])
+@pytest.mark.parametrize("text", ["other", "longer"])
+def test_a_copy_with_the_number_of_another_old_file_is_no_write(pair, monkeypatch, text, has_expired):
+    a, b = pair
+    write(a, b, text)
+    write(a, b, "last")
+    over_the_root(b, "tar cf ../tar . && tar xf ../tar")
+    renumber(b, [one.stat().st_ino for one in reversed(versions(b))])
+    restart(b)
+    if has_expired:
+        expire(b, monkeypatch)
+    assert notices(b) == notices(b) == [] and not left_over(b)
+    assert [one.read_text() for one in versions(b)] == ([] if has_expired else ["first", text])
+
+
+@pytest.mark.parametrize("then", ["check", "restart", "expiry", "reader"])
+@pytest.mark.parametrize("was_pinned", [False, True], ids=["", "pinned"])
+def test_a_write_before_the_copy_is_kept(pair, monkeypatch, was_pinned, then):
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        write(a, b, "second")
+        if was_pinned:
+            assert notices(b) == []
+        write_keeping_size_and_time(inside, "other")
+    unpack_with_new_inodes(b)
+    if then != "check":
+        restart(b)
+    if then == "expiry":
+        expire(b, monkeypatch)
+    elif then == "reader":
+        with open(versions(b)[0]):
+            notices(b)
+    assert rescued_text(b) == "other"
+
+
+def test_a_version_that_gets_the_content_and_time_of_the_one_before_is_no_copy(pair):
+    a, b = pair
+    write(a, b, "other")
+    with detached(b.root / "file") as inside:
+        write(a, b, "last")
+        inside.write_text("first")
+        os.utime(inside, ns=(0, versions(b)[0].stat().st_mtime_ns))
+    restart(b)
+    assert rescued_text(b) == "first"
+
+
+@pytest.mark.slow
+def test_the_agents_own_copy_is_not_compared_with_a_later_file(site, monkeypatch):  # noqa: F811
+    s, now = site("btrfs", keep_versions_ns=DAY), time.time_ns
+    monkeypatch.setattr(time, "time_ns", lambda: now() - 20_000_000)  # as if the copy took that long
+    for content in ("first", "second", "third"):
+        assert notices(s.b) == []
+        time.sleep(0.03)
+        (s.here / "file").write_text(content)
+        s.sync()
+    restart(s.b)
+    assert notices(s.b) == [] and len(s.b.store.history.versions()) == 2
