@@ -15,7 +15,7 @@ from l2sync.store.fs.chunker import Unsettled, hash_file
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.holdings import content_digest, read_again
 from l2sync.store.fs.openat import DIRECTORY, stat_beneath
-from l2sync.store.fs.stat import signature, signed_inode, signed_mtime, signed_size
+from l2sync.store.fs.stat import signature, signed_ctime, signed_inode, signed_mtime, signed_size
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.former_rows import Former, FormerRows
@@ -35,6 +35,7 @@ class FormerContent:
 
     def __init__(self, beneath: Beneath, mounts: MountSnapshot, former: FormerRows) -> None:
         self._beneath, self._mounts, self._former = beneath, mounts, former.rows
+        self._table = former
         self._watches = watches_of(beneath)
 
     @cached_property
@@ -79,22 +80,30 @@ class FormerContent:
             return True
         return False if entry is not None or self._watches.is_broken(status) else None
 
-    def is_intact_copy(self, place: TreePath, path: TreePath, directory: int, has_row: bool) -> bool | None:
-        """As `is_intact`, for a kept version that is a copy, as after `tar x`: its inode may be another old file's.
+    def add_copy(self, place: TreePath, path: TreePath, directory: int, born_ns: int, has_row: bool) -> Stamp | None:
+        """Give a row to a kept version that is a copy, as after `tar x`: its inode may be another old file's.
 
-        ``has_row``: whether its original is among the former rows.
+        The row has its original's entry or, if it was written to, one that it differs from. ``has_row``: whether the
+        original is among the former rows. Returns the new row's stamp; None if there is none. Raises OSError.
         """
         system, child = self._beneath.home, name(place)
         refresh_status(child, directory)
-        stamp, entries = stamp_of(status := stat_beneath(directory, child)), list[Entry]()
+        stamp, rows = stamp_of(status := stat_beneath(directory, child)), self._all_rows.get(status.st_ino, ())
+        if any((signed_ctime(row.signature) or 0) >= born_ns for _, row in rows):
+            return None
+        entries = list[Entry]()
         if inode := self._mounts.references(system).inode_at(place):
             entries += filter(None, [self._entry(system, inode, stamp, path)])
         if has_row:
             entries += (row.entry() for _, row in self._all_rows.get(path, ()))
-            entries += self._pathless.get(stamp[0], ())
-        if entries:
-            return any(self._holds(child, directory, entry, stamp) for entry in entries)
-        return False if self._watches.is_broken(status) else None
+            entries += self._pathless.get(status.st_size, ())
+        if not entries:
+            return None
+        entry = next((one for one in entries if self._holds(child, directory, one, stamp)), entries[0])
+        self._table.add([new := (path, self._table.row_of(pack_entry(entry), signature(status)))])
+        for key in (path, status.st_ino):
+            self._all_rows.setdefault(key, []).append(new)
+        return stamp
 
     @cached_property
     def _pathless(self) -> dict[int, list[Entry]]:

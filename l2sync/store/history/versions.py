@@ -115,14 +115,15 @@ class Versions:
         self._known: Retention | None = None
         self._is_counted = False
         self._was_settled = bool(index.meta(_SETTLED))
-        saved = index.meta(_SETTLED if self._was_settled else _TRACKED) or ""
+        self._time_key = _SETTLED if self._was_settled else _TRACKED
+        saved = index.meta(self._time_key) or ""
         self._settled_ns = int(saved) if saved.isdecimal() else 0
         self._unsettled: dict[TreePath, Stamp] = {}
         """The kept files that a bind mount may still write to, by place."""
         self._first_stamps: dict[TreePath, Stamp] = {}
         """Of those that were touched, mounted or open: the stamps with which they left the tree."""
-        self._overdue: set[TreePath] = set()
-        """The places of unsettled copies that are to be removed. Only there can they be compared."""
+        self._copies: dict[TreePath, int] = {}
+        """Of those that `_identify` has found to be copies: their birth times (ns)."""
         self._has_made_copy = False
         """Since `_SETTLED`. That time must pass a copy before its original's row goes."""
 
@@ -155,8 +156,9 @@ class Versions:
     @contextlib.contextmanager
     def keeping_anyway(self, beneath: Beneath, targets: Iterable[Target] | None = None) -> Iterator[Keeping]:
         """As `keeping`, but also if no versions are kept: a restore must not lose the user's own file."""
-        if not self._settled_ns and targets is not None:  # recovery runs before the index's format is known
-            self._save_time(_TRACKED)
+        # The clock may have been set back. Recovery runs before the index's format is known.
+        if not 0 < self._settled_ns <= time.time_ns() and targets is not None:
+            self._save_time(self._time_key)
         with Directories(beneath) as directories:
             builder = RecordBuilder(beneath, self._index, former_access(self._index, targets))
             yield Keeping(self, beneath, directories, builder)
@@ -217,12 +219,33 @@ class Versions:
             if had_any and self._is_counted and not self.has_unsettled(references):
                 self._save_time(_SETTLED)
                 self._has_made_copy = False
-        for place in self._overdue - self._unsettled.keys():
-            self._overdue.remove(place)
-            self._remove(beneath, place, Kind.FILE)
         stuck_files(beneath.home).keep_only(AREA, self._unsettled)
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
+        self._copies = {place: one for place, one in self._copies.items() if place in self._unsettled}
         return written
+
+    def _identify(self, place: TreePath, directory: int, content: FormerContent) -> None:
+        """If an unsettled file in this open directory is a new copy, give it a former row. Raises OSError."""
+        if born_ns := self._birth_of_new_copy(place, directory):
+            path, has_row = TreePath(parent(place)[len(AREA) + 1 :]), _kept_ns(place) >= self._settled_ns
+            if (stamp := content.add_copy(place, path, directory, born_ns, has_row)) is not None:
+                self._unsettled[place] = stamp
+                self._first_stamps.pop(place, None)
+            self._copies[place] = born_ns
+
+    def _birth_of_new_copy(self, place: TreePath, directory: int) -> int:
+        """A file's birth time (ns) if that is after it was kept, and new to `_identify`; else 0. Raises OSError."""
+        with opened(os.open(name(place), os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)) as fd:
+            born_ns = birth_time(fd)
+        return born_ns if born_ns != self._copies.get(place) and born_ns > _kept_ns(place) else 0
+
+    def _identify_all(self, beneath: Beneath, last: TreePath, directory: int) -> None:
+        """Copies come in crowds, and share the lookup tables. Raises OSError if ``last`` fails."""
+        content = FormerContent(beneath, MountSnapshot(), self.former)
+        for place in list(self._unsettled):
+            with contextlib.suppress(OSError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
+                self._identify(place, fd, content)
+        self._identify(last, directory, content)
 
     def _check(
         self,
@@ -233,15 +256,17 @@ class Versions:
         written: dict[int, TreePath],
     ) -> os.stat_result | None:
         """Retire an unsettled file if it was written to. Returns its status if it is final. Raises OSError."""
-        stamp, references = self._unsettled[place], mounts.references(beneath.home)
+        references = mounts.references(beneath.home)
         with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
-            is_pinned = references.is_pinned(place, status := os.lstat(name(place), dir_fd=fd))
+            if not watches_of(beneath).is_unbroken(status := os.lstat(name(place), dir_fd=fd)):
+                self._identify(place, fd, content)
+            stamp, is_pinned = self._unsettled[place], references.is_pinned(place, status)
             if is_pinned and stamp_of(status) == stamp:
                 return None
             is_final = not is_pinned and mounts.is_final(place, fd, stamp)
-            if is_final and watches_of(beneath).is_unbroken(status):
+            if is_final and place not in self._first_stamps and not references.was_pinned(place):
                 return status
-            if is_final and not (place in self._first_stamps or references.was_pinned(place) or _is_copy(place, fd)):
+            if is_final and watches_of(beneath).is_unbroken(status):
                 return status
             self._first_stamps.setdefault(place, stamp)
             if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp and not is_final:
@@ -259,11 +284,7 @@ class Versions:
         """Compare an unsettled file with what was kept, and retire it if it differs. Raises OSError."""
         stamp, status = self._unsettled[place], os.lstat(name(place), dir_fd=directory)
         path, has_stamp = TreePath(parent(place)[len(AREA) + 1 :]), stamp_of(status) == stamp
-        if _is_copy(place, directory):
-            has_row = _kept_ns(place) >= self._settled_ns and not stuck_files(beneath.home).is_for_good(place)
-            intact = content.is_intact_copy(place, path, directory, has_row)
-        else:
-            intact = content.is_intact(beneath.home, path, name(place), directory, self._first_stamps.get(place, stamp))
+        intact = content.is_intact(beneath.home, path, name(place), directory, self._first_stamps.get(place, stamp))
         if has_stamp if intact is None else intact:
             return True
         written[status.st_ino] = path
@@ -273,7 +294,7 @@ class Versions:
         return False
 
     def _save_time(self, key: str) -> None:
-        self._settled_ns = time.time_ns()
+        self._settled_ns, self._time_key = time.time_ns(), key
         with contextlib.suppress(sqlite3.OperationalError):  # a full disk; the next start then checks more files
             self._index.set_meta(key, str(self._settled_ns))
 
@@ -281,10 +302,9 @@ class Versions:
         with contextlib.suppress(OSError), Directories(beneath) as directories:
             directory = directories.get(parent(place))
             if place in self._unsettled:
-                if not digest and _is_copy(place, directory):
-                    self._overdue.add(place)
-                    return
                 try:
+                    if not digest and self._birth_of_new_copy(place, directory):
+                        self._identify_all(beneath, place, directory)
                     with retiring_into(beneath):
                         retire(name(place), directory, self._unsettled[place], digest=digest)
                 except OSError:
@@ -688,12 +708,6 @@ def _former_stamp(beneath: Beneath, kept: Kept, stamps: Mapping[tuple[TreePath, 
 
 def _kept_ns(place: TreePath) -> int:
     return 0 if (named := _named(parent(place), name(place))) is None else named[1]
-
-
-def _is_copy(place: TreePath, directory: int) -> bool:
-    """Whether a kept file in this open directory is younger than its name says. Raises OSError."""
-    with opened(os.open(name(place), os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)) as fd:
-        return birth_time(fd) > _kept_ns(place)
 
 
 def _prune(place: TreePath, directories: Directories) -> None:

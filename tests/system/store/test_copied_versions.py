@@ -7,11 +7,12 @@ import time
 
 import pytest
 
-from l2sync.base.time_units import DAY
+from l2sync.base.time_units import DAY, SECOND
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.statx import birth_time
 from l2sync.store.index.former_rows import FormerRows
-from tests.system.store.test_invisible_mounts import detached, left_over, over_the_root, rescued_text, restart
+from tests.system.store.test_invisible_mounts import detached, left_over, over_the_root, rescued_text, restart, without
+from tests.system.store.test_masked_mount_writes import limit_watches, reads  # noqa: F401
 from tests.system.store.test_mounted_files import notices, write_keeping_size_and_time
 from tests.system.store.test_rename_domains import disks, site  # noqa: F401
 
@@ -61,19 +62,22 @@ def expire(b, monkeypatch):
     b.scan()
 
 
-@pytest.mark.parametrize("has_expired", [False, True], ids=["kept", "expired"])
+@pytest.mark.parametrize("then", ["check", "expiry", "reader"])
 @pytest.mark.parametrize("text", ["other", "longer"])
-def test_a_copy_with_the_number_of_another_old_file_is_no_write(pair, monkeypatch, text, has_expired):
+def test_a_copy_with_the_number_of_another_old_file_is_no_write(pair, monkeypatch, text, then):
     a, b = pair
     write(a, b, text)
     write(a, b, "last")
     over_the_root(b, "tar cf ../tar . && tar xf ../tar")
     renumber(b, [one.stat().st_ino for one in reversed(versions(b))])
     restart(b)
-    if has_expired:
+    if then == "expiry":
         expire(b, monkeypatch)
+    elif then == "reader":
+        with open(versions(b)[0]):
+            assert notices(b) == []
     assert notices(b) == notices(b) == [] and not left_over(b)
-    assert [one.read_text() for one in versions(b)] == ([] if has_expired else ["first", text])
+    assert [one.read_text() for one in versions(b)] == ([] if then == "expiry" else ["first", text])
 
 
 @pytest.mark.parametrize("then", ["check", "restart", "expiry", "reader"])
@@ -105,6 +109,37 @@ def test_a_version_that_gets_the_content_and_time_of_the_one_before_is_no_copy(p
         os.utime(inside, ns=(0, versions(b)[0].stat().st_mtime_ns))
     restart(b)
     assert rescued_text(b) == "first"
+
+
+@pytest.mark.parametrize("then", ["check", "restart", "copy"])
+@pytest.mark.parametrize("text", ["second", "SECOND"], ids=["same bytes", "other bytes"])
+def test_a_clock_that_is_set_back_neither_hides_a_write_nor_feigns_one(pair, monkeypatch, text, then):
+    (a, b), now = pair, time.time_ns
+    write(a, b, "second")
+    assert notices(b) == []
+    monkeypatch.setattr(time, "time_ns", lambda: now() - 60 * SECOND)
+    limit_watches(monkeypatch, 0)
+    with detached(b.root / "file") as inside:
+        write(a, b, "third")
+        write_keeping_size_and_time(inside, text)
+    if then != "check":
+        restart(b)
+    if then == "copy":
+        versions(b)[1].unlink()
+        unpack_with_new_inodes(b)
+    assert notices(b) == [] if text == "second" else rescued_text(b) == text
+
+
+def test_a_copy_that_cannot_be_probed_is_read_once_and_expires_as_any_version(pair, monkeypatch, reads):  # noqa: F811
+    a, b = pair
+    write(a, b, "second")
+    unpack_with_new_inodes(b)
+    restart(b)
+    with without("watches"):
+        assert notices(b) == notices(b) == notices(b) == [] and len(reads) == 1
+        expire(b, monkeypatch)
+        assert notices(b) == versions(b) == [] and len(left_over(b)) == 1
+    assert notices(b) == [] and not left_over(b)
 
 
 @pytest.mark.slow
