@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import os
 import struct
 from functools import cached_property
 
@@ -15,7 +16,7 @@ from l2sync.store.fs.chunker import Unsettled, hash_file
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.holdings import content_digest, read_again
 from l2sync.store.fs.openat import DIRECTORY, stat_beneath
-from l2sync.store.fs.stat import signature, signed_ctime, signed_inode, signed_mtime, signed_size
+from l2sync.store.fs.stat import signature, signed_inode, signed_mtime, signed_size
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.former_rows import Former, FormerRows
@@ -27,7 +28,6 @@ from l2sync.store.staging.sweep import MountSnapshot
 
 _NOTE = msgspec.msgpack.Decoder(tuple[bytes, int, bytes])
 """Path, size and chunks."""
-_PATHLESS = b"inode-%d"
 
 
 class FormerContent:
@@ -80,39 +80,14 @@ class FormerContent:
             return True
         return False if entry is not None or self._watches.is_broken(status) else None
 
-    def add_copy(self, place: TreePath, path: TreePath, directory: int, born_ns: int, has_row: bool) -> Stamp | None:
-        """Give a row to a kept version that is a copy, as after `tar x`: its inode may be another old file's.
-
-        The row has its original's entry or, if it was written to, one that it differs from. ``has_row``: whether the
-        original is among the former rows. Returns the new row's stamp; None if there is none. Raises OSError.
-        """
-        system, child = self._beneath.home, name(place)
-        refresh_status(child, directory)
-        stamp, rows = stamp_of(status := stat_beneath(directory, child)), self._all_rows.get(status.st_ino, ())
-        if any((signed_ctime(row.signature) or 0) >= born_ns for _, row in rows):
-            return None
-        entries = list[Entry]()
-        if inode := self._mounts.references(system).inode_at(place):
-            entries += filter(None, [self._entry(system, inode, stamp, path)])
-        if has_row:
-            entries += (row.entry() for _, row in self._all_rows.get(path, ()))
-            entries += self._pathless.get(status.st_size, ())
-        if not entries:
-            return None
-        entry = next((one for one in entries if self._holds(child, directory, one, stamp)), entries[0])
-        self._table.add([new := (path, self._table.row_of(pack_entry(entry), signature(status)))])
-        for key in (path, status.st_ino):
+    def add_copy(self, path: TreePath, inode: int, stamp: Stamp, copy: os.stat_result) -> bool:
+        """Give a kept version's entry to its copy, in a new row. Returns False if that is unknown. Raises OSError."""
+        if (entry := self._entry(self._beneath.home, inode, stamp, path)) is None:
+            return False
+        self._table.add([new := (path, self._table.row_of(pack_entry(entry), signature(copy)))])
+        for key in (path, copy.st_ino):
             self._all_rows.setdefault(key, []).append(new)
-        return stamp
-
-    @cached_property
-    def _pathless(self) -> dict[int, list[Entry]]:
-        """The entries of the old files that the index lacked, by size."""
-        entries = dict[int, list[Entry]]()
-        for path, row in self._former:
-            if path == _PATHLESS % signed_inode(row.signature):
-                entries.setdefault(signed_size(row.signature), []).append(row.entry())
-        return entries
+        return True
 
     def _holds(self, child: bytes, directory: int, entry: Entry, stamp: Stamp) -> bool:
         if entry.size != stat_beneath(directory, child).st_size:
@@ -177,7 +152,7 @@ def signed_stamp(row: Row) -> Stamp:
 def _as_read(system: System, child: bytes, directory: int) -> Entry:
     """The entry of a file whose path is unknown. Raises OSError, Unsettled."""
     status, chunks, *_ = hash_file(child, directory, system.xattrs, wait=False)
-    path = TreePath(_PATHLESS % status.st_ino)
+    path = TreePath(b"inode-%d" % status.st_ino)
     return Entry(path=path, kind=Kind.FILE, size=status.st_size, mtime_ns=status.st_mtime_ns, chunks=chunks)
 
 

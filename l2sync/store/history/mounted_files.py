@@ -181,7 +181,9 @@ class MountedFiles:
         if noted is not None and not paths and not stuck:
             versions.former.clear()
         else:
-            versions.former.trim(lambda path, row: path in paths or signed_inode(row.signature) in inodes)
+            versions.former.trim(
+                lambda path, row: path in paths or signed_inode(row.signature) in inodes, versions.unsettled_places
+            )
         self._touched = {child: at for child, at in self._touched.items() if retired_inode(child) in pinned}
         watches_of(beneath).clear(except_for=stuck | pinned)
 

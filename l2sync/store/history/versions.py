@@ -55,7 +55,7 @@ from l2sync.store.fs.stat import (
     signed_size,
     without_ctime,
 )
-from l2sync.store.fs.statx import birth_time, refresh_status
+from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.former_rows import FormerRows
 from l2sync.store.index.index import Index, Row
@@ -70,10 +70,11 @@ from l2sync.store.staging.sweep import MountSnapshot, sweep
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions
-from .former_content import FormerContent, signed_stamp
+from .former_content import FormerContent
 from .kept import AREA, Kept
 from .kept_content import KeptContent
 from .opened_directories import former_access
+from .origins import Origins
 from .retention import Retention
 
 _RECORD_AREA = TreePath(RECORD_AREA)
@@ -122,10 +123,16 @@ class Versions:
         """The kept files that a bind mount may still write to, by place."""
         self._first_stamps: dict[TreePath, Stamp] = {}
         """Of those that were touched, mounted or open: the stamps with which they left the tree."""
-        self._copies: dict[TreePath, int] = {}
-        """Of those that `_identify` has found to be copies: their birth times (ns)."""
+        self._inodes: dict[TreePath, int] = {}
+        """Of the unsettled files: the inodes by which their rows are found."""
+        self._new_origins: dict[TreePath, bytes] = {}
         self._has_made_copy = False
-        """Since `_SETTLED`. That time must pass a copy before its original's row goes."""
+        """Since `_SETTLED`. That time must pass a copy before its row goes."""
+
+    @property
+    def unsettled_places(self) -> Container[TreePath]:
+        """The places of the kept files that a bind mount may still write to."""
+        return self._unsettled
 
     def has_unsettled(self, references: References) -> bool:
         """Whether a bind mount may still write to a kept file that no probe names. Raises OSError."""
@@ -161,13 +168,19 @@ class Versions:
             self._save_time(self._time_key)
         with Directories(beneath) as directories:
             builder = RecordBuilder(beneath, self._index, former_access(self._index, targets))
-            yield Keeping(self, beneath, directories, builder)
+            try:
+                yield Keeping(self, beneath, directories, builder)
+            finally:
+                origins, self._new_origins = self._new_origins, {}
+                self.former.add_origins(origins)
 
-    def note(self, kept: Kept, is_copy: bool = False) -> None:
-        """Add a version that was kept."""
-        self._has_made_copy |= is_copy
-        if kept.kind is Kind.FILE and not is_copy:
-            self._unsettled[kept.place] = kept.size, kept.mtime_ns
+    def note(self, kept: Kept, signed: bytes = b"", is_copy: bool = False) -> None:
+        """Add a version that was kept. ``signed``: the signature with which a regular file left the tree."""
+        if kept.kind is Kind.FILE:
+            self._new_origins[place := kept.place] = signed
+            self._has_made_copy |= is_copy
+            if not is_copy:
+                self._unsettled[place], self._inodes[place] = (kept.size, kept.mtime_ns), signed_inode(signed)
         if self._known is not None:
             self._known.add(kept)
 
@@ -177,18 +190,20 @@ class Versions:
 
     def _retention(self, beneath: Beneath) -> Retention:
         if self._known is None:
-            probed = None
+            probed, references = None, References(beneath.home)
             if not self._is_counted:
                 with contextlib.suppress(OSError):  # before the count: a crash may have left a version in its probe
-                    probed = References(beneath.home).places
+                    probed = references.places
             self._known = Retention(_count(beneath))
             if probed is not None:
                 since, found = self._settled_ns or time.time_ns(), dict[TreePath, Stamp]()
-                stamps = {(path, signed_inode(row.signature)): signed_stamp(row) for path, row in self.former.rows}
-                for one in self._known:
-                    if one.kind is Kind.FILE and (one.kept_ns >= since or one.place in probed):
-                        found[one.place] = _former_stamp(beneath, one, stamps)
-                    elif one.kind is Kind.FILE and not self._was_settled:
+                origins = Origins(beneath, self.former, references)
+                for one in (one for one in self._known if one.kind is Kind.FILE):
+                    if one.kept_ns >= since or one.place in probed or one.place in self.former.origins:
+                        inode, found[one.place] = origins.of(one)
+                        if inode:
+                            self._inodes.setdefault(one.place, inode)
+                    elif not self._was_settled:
                         found[one.place] = one.size, one.mtime_ns
                 self._unsettled, self._is_counted = found | self._unsettled, True
         return self._known
@@ -221,31 +236,29 @@ class Versions:
                 self._has_made_copy = False
         stuck_files(beneath.home).keep_only(AREA, self._unsettled)
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
-        self._copies = {place: one for place, one in self._copies.items() if place in self._unsettled}
+        self._inodes = {place: one for place, one in self._inodes.items() if place in self._unsettled}
         return written
 
-    def _identify(self, place: TreePath, directory: int, content: FormerContent) -> None:
-        """If an unsettled file in this open directory is a new copy, give it a former row. Raises OSError."""
-        if born_ns := self._birth_of_new_copy(place, directory):
-            path, has_row = TreePath(parent(place)[len(AREA) + 1 :]), _kept_ns(place) >= self._settled_ns
-            if (stamp := content.add_copy(place, path, directory, born_ns, has_row)) is not None:
-                self._unsettled[place] = stamp
+    def _is_copy(self, place: TreePath, status: os.stat_result) -> bool:
+        """Whether an unsettled file has another inode now, as after `tar x`. That may be any old file's number."""
+        return self._inodes.get(place, status.st_ino) != status.st_ino
+
+    def _follow_copy(self, place: TreePath, status: os.stat_result, content: FormerContent) -> None:
+        """If an unsettled file is a copy, give it its original's entry to be compared with. Raises OSError."""
+        if self._is_copy(place, status):
+            path, stamp = TreePath(parent(place)[len(AREA) + 1 :]), self._first_stamps.get(place)
+            if content.add_copy(path, self._inodes[place], stamp or self._unsettled[place], status):
+                self.former.add_origins({place: signature(status)})
+                self._unsettled[place] = stamp_of(status)
                 self._first_stamps.pop(place, None)
-            self._copies[place] = born_ns
+            self._inodes[place] = status.st_ino
 
-    def _birth_of_new_copy(self, place: TreePath, directory: int) -> int:
-        """A file's birth time (ns) if that is after it was kept, and new to `_identify`; else 0. Raises OSError."""
-        with opened(os.open(name(place), os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)) as fd:
-            born_ns = birth_time(fd)
-        return born_ns if born_ns != self._copies.get(place) and born_ns > _kept_ns(place) else 0
-
-    def _identify_all(self, beneath: Beneath, last: TreePath, directory: int) -> None:
-        """Copies come in crowds, and share the lookup tables. Raises OSError if ``last`` fails."""
+    def _follow_copies(self, beneath: Beneath) -> None:
+        """Copies come in crowds, and so share the lookup tables. Raises OSError."""
         content = FormerContent(beneath, MountSnapshot(), self.former)
-        for place in list(self._unsettled):
-            with contextlib.suppress(OSError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
-                self._identify(place, fd, content)
-        self._identify(last, directory, content)
+        for place in self._unsettled:
+            with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
+                self._follow_copy(place, os.lstat(name(place), dir_fd=fd), content)
 
     def _check(
         self,
@@ -258,8 +271,7 @@ class Versions:
         """Retire an unsettled file if it was written to. Returns its status if it is final. Raises OSError."""
         references = mounts.references(beneath.home)
         with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
-            if not watches_of(beneath).is_unbroken(status := os.lstat(name(place), dir_fd=fd)):
-                self._identify(place, fd, content)
+            self._follow_copy(place, status := os.lstat(name(place), dir_fd=fd), content)
             stamp, is_pinned = self._unsettled[place], references.is_pinned(place, status)
             if is_pinned and stamp_of(status) == stamp:
                 return None
@@ -303,8 +315,8 @@ class Versions:
             directory = directories.get(parent(place))
             if place in self._unsettled:
                 try:
-                    if not digest and self._birth_of_new_copy(place, directory):
-                        self._identify_all(beneath, place, directory)
+                    if not digest and self._is_copy(place, os.lstat(name(place), dir_fd=directory)):
+                        self._follow_copies(beneath)
                     with retiring_into(beneath):
                         retire(name(place), directory, self._unsettled[place], digest=digest)
                 except OSError:
@@ -471,7 +483,7 @@ class Keeping:
             except FileExistsError:
                 now += 1
         self._touched.add(TreePath(AREA + b"/" + path))
-        self._versions.note(kept, is_copy)
+        self._versions.note(kept, signature(status), is_copy)
         return True
 
     def _carry(self, child: bytes, directory: int, kept: Kept, place: int) -> bool:
@@ -527,7 +539,8 @@ class Keeping:
         for (path, _, signed), (version, child), count in zip(plan.files, plan.names, blocks, strict=True):
             if count is not None:
                 size, mtime_ns, cost = signed_size(signed), signed_mtime(signed) or 0, count * 512 + _EACH
-                self._versions.note(Kept(path, version, Kind.FILE, size, mtime_ns, plan.now, cost + len(plan.record)))
+                kept = Kept(path, version, Kind.FILE, size, mtime_ns, plan.now, cost + len(plan.record))
+                self._versions.note(kept, signed)
                 self._versions.records.shared[plan.record] = child
                 self._touched.add(TreePath(AREA + b"/" + path))
 
@@ -691,23 +704,6 @@ def _id_template(seconds: int, author: str) -> bytes:
 
 def _cost(status: os.stat_result) -> int:
     return status.st_blocks * 512 + _EACH
-
-
-def _former_stamp(beneath: Beneath, kept: Kept, stamps: Mapping[tuple[TreePath, int], Stamp]) -> Stamp:
-    """The stamp of a file that was kept before the agent started; one that it lacks if it was written to since.
-
-    ``stamps``: those that are known, by path and inode.
-    """
-    with contextlib.suppress(OSError), opened(beneath.open(kept.place, os.O_PATH)) as fd:
-        if (stamp := stamps.get((kept.path, (status := os.fstat(fd)).st_ino))) is not None:
-            return stamp
-        if kept.kept_ns < kept.mtime_ns <= status.st_ctime_ns:  # else it came with a time in the future
-            return kept.size, kept.kept_ns
-    return kept.size, kept.mtime_ns
-
-
-def _kept_ns(place: TreePath) -> int:
-    return 0 if (named := _named(parent(place), name(place))) is None else named[1]
 
 
 def _prune(place: TreePath, directories: Directories) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sqlite3
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from typing import TypeAlias
 
@@ -21,9 +21,10 @@ Former: TypeAlias = tuple[TreePath, Row]
 
 _TABLE = "CREATE TABLE IF NOT EXISTS former_rows(record BLOB NOT NULL)"
 _RECORD = msgspec.msgpack.Decoder(list[tuple[TreePath, bytes, bytes]])
-"""Path, packed entry and signature of each file."""
+"""Path, packed entry and signature of each file. An origin has a place instead of the path, and no entry."""
 _SLACK = 4 << 20
 """Bytes that may pile up before `trim` sorts the rows out."""
+_SIGNATURE_SIZE = 52
 _INODE_END = 8
 """A signature begins with the inode."""
 _ROW_SIZE = 400
@@ -36,6 +37,7 @@ class FormerRows:
     def __init__(self, index: Index) -> None:
         self._index = index
         self._rows: list[Former] | None = None
+        self._origins: dict[TreePath, bytes] = {}
         self._trimmed = 0
         """Their bytes after the last `trim`."""
         self._has_table = False
@@ -47,14 +49,24 @@ class FormerRows:
             self._rows = self._load()
         return self._rows
 
+    @property
+    def origins(self) -> dict[TreePath, bytes]:
+        """By the place of a kept version, the signature that finds its row. `tar x` changes the file's own."""
+        if self._rows is None:
+            self._rows = self._load()
+        return self._origins
+
     def _load(self) -> list[Former]:
         rows, query = list[Former](), "SELECT 1 FROM sqlite_master WHERE name='former_rows'"
         self._has_table = self._index.execute(query).fetchone() is not None
         for (record,) in self._index.execute("SELECT record FROM former_rows").fetchall() if self._has_table else ():
             with suppress(ValueError, TypeError, struct.error):  # it is damaged, and its files count as unknown
                 for path, packed, signature in _RECORD.decode(record):
-                    unpack_entry(expand(packed))
-                    rows.append((path, self.row_of(packed, signature)))
+                    if packed:
+                        unpack_entry(expand(packed))
+                        rows.append((path, self.row_of(packed, signature)))
+                    elif len(signature) == _SIGNATURE_SIZE:
+                        self._origins[path] = signature
         with suppress(ValueError, struct.error):  # a full disk is relieved before a killed commit is recovered
             rows += (one for one in self._journaled() if one[1].kind is Kind.FILE)
         return rows
@@ -70,11 +82,20 @@ class FormerRows:
         """Add those of regular files. They are durable with the index's next transaction."""
         if files := [one for one in rows if one[1].kind is Kind.FILE]:
             self.rows.extend(files)
-            with suppress(sqlite3.OperationalError):
-                if not self._has_table:
-                    self._index.execute(_TABLE)
-                    self._has_table = True
-                self._index.lazily("INSERT INTO former_rows VALUES(?)", [(_record(files),)])
+            self._insert(_record(files, {}))
+
+    def add_origins(self, origins: Mapping[TreePath, bytes]) -> None:
+        """As `add`, for `origins`."""
+        if origins:
+            self.origins.update(origins)
+            self._insert(_record([], origins))
+
+    def _insert(self, record: bytes) -> None:
+        with suppress(sqlite3.OperationalError):
+            if not self._has_table:
+                self._index.execute(_TABLE)
+                self._has_table = True
+            self._index.lazily("INSERT INTO former_rows VALUES(?)", [(record,)])
 
     def add_journaled(self) -> None:
         """Add the rows that a killed commit may have replaced. Call this before the index learns of that."""
@@ -82,29 +103,30 @@ class FormerRows:
 
     def clear(self) -> None:
         """Remove all."""
-        if self.rows:
-            self._replace([])
+        if self.rows or self._origins:
+            self._replace([], {})
 
-    def trim(self, is_needed: Callable[[TreePath, Row], bool]) -> None:
-        """If much has been added, keep only the last row of each needed file."""
+    def trim(self, is_needed: Callable[[TreePath, Row], bool], places: Container[TreePath]) -> None:
+        """If much has been added, keep only the last row of each needed file, and the origins of these places."""
         if _size(self.rows) > 2 * self._trimmed + _SLACK:
             last = {(path, row.signature[:_INODE_END]): (path, row) for path, row in self.rows if is_needed(path, row)}
-            self._replace(list(last.values()))
+            self._replace(list(last.values()), {place: one for place, one in self._origins.items() if place in places})
 
-    def _replace(self, rows: list[Former]) -> None:
-        self._rows, self._trimmed = rows, _size(rows)
+    def _replace(self, rows: list[Former], origins: dict[TreePath, bytes]) -> None:
+        self._rows, self._origins, self._trimmed = rows, origins, _size(rows)
         with suppress(sqlite3.OperationalError):
-            if not rows:
+            if not rows and not origins:
                 self._index.lazily("DELETE FROM former_rows", [()])
                 return
             with self._index.transaction():
                 self._index.execute("DELETE FROM former_rows")
-                self._index.execute("INSERT INTO former_rows VALUES(?)", (_record(rows),))
+                self._index.execute("INSERT INTO former_rows VALUES(?)", (_record(rows, origins),))
 
 
 def _size(rows: list[Former]) -> int:
     return sum(len(row.packed) + _ROW_SIZE for _, row in rows)
 
 
-def _record(rows: list[Former]) -> bytes:
-    return msgspec.msgpack.encode([(path, row.packed, row.signature) for path, row in rows])
+def _record(rows: list[Former], origins: Mapping[TreePath, bytes]) -> bytes:
+    items = [(path, row.packed, row.signature) for path, row in rows]
+    return msgspec.msgpack.encode(items + [(place, b"", signature) for place, signature in origins.items()])

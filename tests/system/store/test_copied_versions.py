@@ -4,14 +4,21 @@ from __future__ import annotations
 
 import os
 import time
+from contextlib import ExitStack
 
 import pytest
 
 from l2sync.base.time_units import DAY, SECOND
-from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.statx import birth_time
 from l2sync.store.index.former_rows import FormerRows
-from tests.system.store.test_invisible_mounts import detached, left_over, over_the_root, rescued_text, restart, without
+from tests.system.store.test_invisible_mounts import (
+    Killed,
+    detached,
+    left_over,
+    over_the_root,
+    rescued_text,
+    restart,
+    without,
+)
 from tests.system.store.test_masked_mount_writes import limit_watches, reads  # noqa: F401
 from tests.system.store.test_mounted_files import notices, write_keeping_size_and_time
 from tests.system.store.test_rename_domains import disks, site  # noqa: F401
@@ -22,9 +29,6 @@ pytestmark = pytest.mark.root
 @pytest.fixture
 def pair(replica):
     a, b = replica("a"), replica("b", keep_versions_ns=DAY)
-    with opened(os.open(b.root, os.O_PATH)) as fd:
-        if not birth_time(fd):
-            pytest.skip("the file system has no birth times")
     write(a, b, "first")
     return a, b
 
@@ -39,19 +43,23 @@ def versions(b):
 
 
 def unpack_with_new_inodes(b):
-    with opened(os.open(versions(b)[0], os.O_PATH)):  # so that its number isn't reused
+    with ExitStack() as stack:
+        for one in versions(b):
+            stack.enter_context(open(one))  # so that its number isn't reused
         over_the_root(b, "tar cf ../tar --format=posix .l2sync/versions && tar xf ../tar")
 
 
 def renumber(b, inodes):
     """Change the former rows as if the copies had got the numbers of other old files, as is usual on ext4."""
     former = FormerRows(b.store.index)
+    places = sorted(former.origins)
     rows = [
         (path, former.row_of(row.packed, inode.to_bytes(8, "big") + row.signature[8:]))
         for (path, row), inode in zip(former.rows, inodes, strict=True)
     ]
     former.clear()
     former.add(rows)
+    former.add_origins({place: row.signature for place, (_, row) in zip(places, rows, strict=True)})
     with b.store.index.transaction():
         pass
 
@@ -100,13 +108,40 @@ def test_a_write_before_the_copy_is_kept(pair, monkeypatch, was_pinned, then):
     assert rescued_text(b) == "other"
 
 
-def test_a_version_that_gets_the_content_and_time_of_the_one_before_is_no_copy(pair):
+@pytest.mark.parametrize("is_written", [False, True], ids=["same bytes", "other bytes"])
+@pytest.mark.parametrize("step_s", [0, 60], ids=["", "clock set back"])
+@pytest.mark.parametrize(("text", "is_copied"), [("other", False), ("longer", True)], ids=["alike", "copied"])
+def test_after_a_commit_that_was_killed(pair, monkeypatch, text, is_copied, step_s, is_written):
+    def killed(*_):
+        raise Killed
+
+    a, b = pair
+    time.sleep(0.02)  # file times have a coarse clock
+    write(a, b, text)
+    if step_s:
+        assert notices(b) == []
+        monkeypatch.setattr(time, "time_ns", lambda now=time.time_ns: now() - step_s * SECOND)
+    with detached(b.root / "file") as inside:
+        with pytest.MonkeyPatch.context() as patch, pytest.raises(Killed):
+            patch.setattr(FormerRows, "_insert", killed)
+            write(a, b, "last")
+        write_keeping_size_and_time(inside, text.upper() if is_written else text)
+    if is_copied:
+        unpack_with_new_inodes(b)
+    restart(b)
+    assert rescued_text(b) == text.upper() if is_written else notices(b) == []
+
+
+@pytest.mark.parametrize("is_copied", [False, True], ids=["", "copied"])
+def test_a_version_that_gets_the_content_of_the_one_before(pair, is_copied):
     a, b = pair
     write(a, b, "other")
     with detached(b.root / "file") as inside:
         write(a, b, "last")
         inside.write_text("first")
         os.utime(inside, ns=(0, versions(b)[0].stat().st_mtime_ns))
+    if is_copied:
+        unpack_with_new_inodes(b)
     restart(b)
     assert rescued_text(b) == "first"
 
@@ -130,13 +165,13 @@ def test_a_clock_that_is_set_back_neither_hides_a_write_nor_feigns_one(pair, mon
     assert notices(b) == [] if text == "second" else rescued_text(b) == text
 
 
-def test_a_copy_that_cannot_be_probed_is_read_once_and_expires_as_any_version(pair, monkeypatch, reads):  # noqa: F811
+def test_a_copy_that_cannot_be_probed_is_not_read_at_each_check_and_expires_as_any_version(pair, monkeypatch, reads):  # noqa: F811
     a, b = pair
     write(a, b, "second")
     unpack_with_new_inodes(b)
     restart(b)
     with without("watches"):
-        assert notices(b) == notices(b) == notices(b) == [] and len(reads) == 1
+        assert notices(b) == notices(b) == notices(b) == [] and len(reads) <= 1
         expire(b, monkeypatch)
         assert notices(b) == versions(b) == [] and len(left_over(b)) == 1
     assert notices(b) == [] and not left_over(b)
