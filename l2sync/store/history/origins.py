@@ -27,13 +27,18 @@ class Origins:
         claimed = {(parent(place)[len(AREA) + 1 :], *_origin(signed)) for place, signed in self._recorded.items()}
         self._unclaimed = defaultdict[TreePath, list[bytes]](list)
         """By path, the signatures of the other former rows, latest first. A killed commit has recorded no origins."""
+        self._with_row = {_origin(row.signature) for _, row in former.rows}
         for path, row in reversed(former.rows):
             if row.signature and (path, *_origin(row.signature)) not in claimed:
                 self._unclaimed[path].append(row.signature)
 
+    def has_unclaimed_row(self, path: TreePath) -> bool:
+        """Whether a killed commit may have kept a version of this path."""
+        return path in self._unclaimed
+
     def of(self, kept: Kept) -> tuple[int | None, Stamp]:
         """A version's former inode, if known, and its former stamp, or one that it lacks if it was written to."""
-        if signed := self._recorded.get(kept.place):
+        if (signed := self._recorded.get(kept.place)) and _origin(signed) in self._with_row:
             return _origin(signed)
         probed, rows = self._references.inode_at(kept.place), self._unclaimed.get(kept.path, ())
         with suppress(OSError), opened(self._beneath.open(kept.place, os.O_PATH)) as fd:
@@ -42,7 +47,9 @@ class Origins:
             copied = (one for one in rows if not probed and _may_be_copy(kept, birth_time(fd), one))
             if signed := next(own, None) or next(copied, None):
                 return _origin(signed)
-            if kept.kept_ns < kept.mtime_ns <= status.st_ctime_ns:  # else it came with a time in the future
+            is_rounded = not kept.mtime_ns % SECOND and birth_time(fd) > kept.kept_ns  # by an archive
+            # After its ctime: it came with a time in the future.
+            if kept.kept_ns < kept.mtime_ns + SECOND * is_rounded and kept.mtime_ns <= status.st_ctime_ns:
                 return probed, (kept.size, kept.kept_ns)
         return probed, (kept.size, kept.mtime_ns)
 

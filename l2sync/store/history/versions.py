@@ -199,7 +199,8 @@ class Versions:
                 since, found = self._settled_ns or time.time_ns(), dict[TreePath, Stamp]()
                 origins = Origins(beneath, self.former, references)
                 for one in (one for one in self._known if one.kind is Kind.FILE):
-                    if one.kept_ns >= since or one.place in probed or one.place in self.former.origins:
+                    is_recent = one.kept_ns >= since or (not self._was_settled and origins.has_unclaimed_row(one.path))
+                    if is_recent or one.place in probed or one.place in self.former.origins:
                         inode, found[one.place] = origins.of(one)
                         if inode:
                             self._inodes.setdefault(one.place, inode)

@@ -20,7 +20,7 @@ from tests.system.store.test_invisible_mounts import (
     without,
 )
 from tests.system.store.test_masked_mount_writes import limit_watches, reads  # noqa: F401
-from tests.system.store.test_mounted_files import notices, write_keeping_size_and_time
+from tests.system.store.test_mounted_files import container, notices, write_keeping_size_and_time
 from tests.system.store.test_rename_domains import disks, site  # noqa: F401
 
 pytestmark = pytest.mark.root
@@ -175,6 +175,44 @@ def test_a_copy_that_cannot_be_probed_is_not_read_at_each_check_and_expires_as_a
         expire(b, monkeypatch)
         assert notices(b) == versions(b) == [] and len(left_over(b)) == 1
     assert notices(b) == [] and not left_over(b)
+
+
+def test_the_copy_of_a_mounted_files_version_expires(pair, monkeypatch, tmp_path):
+    a, b = pair
+    with container(b.root / "file", tmp_path / "point"):
+        write(a, b, "second")
+    over_the_root(b, "tar cf ../tar .l2sync/versions && tar xf ../tar")
+    restart(b)
+    expire(b, monkeypatch)
+    assert notices(b) == notices(b) == [] and not left_over(b)
+
+
+def test_a_write_whose_time_an_archive_has_rounded_down_is_kept_without_rows(pair):
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        write(a, b, "second")
+        inside.write_text("of the container")
+        os.utime(inside, ns=(0, b.store.history.versions()[0].kept_ns + 1))
+    b.store.index.execute("DROP TABLE former_rows")
+    over_the_root(b, "tar cf ../tar .l2sync/versions && tar xf ../tar")
+    restart(b)
+    assert rescued_text(b) == "of the container"
+
+
+def test_a_write_after_an_earlier_release_was_killed_in_a_commit(pair):
+    def killed(*_):
+        raise Killed
+
+    a, b = pair
+    with detached(b.root / "file") as inside:
+        with pytest.MonkeyPatch.context() as patch, pytest.raises(Killed):
+            patch.setattr(FormerRows, "_insert", killed)
+            write(a, b, "second")
+        write_keeping_size_and_time(inside, "other")
+    b.store.index.execute("DELETE FROM meta WHERE key LIKE 'versions_%'")
+    unpack_with_new_inodes(b)
+    restart(b)
+    assert rescued_text(b) == "other"
 
 
 @pytest.mark.slow
