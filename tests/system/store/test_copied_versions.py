@@ -123,7 +123,8 @@ def test_after_a_commit_that_was_killed(pair, monkeypatch, text, is_copied, step
         monkeypatch.setattr(time, "time_ns", lambda now=time.time_ns: now() - step_s * SECOND)
     with detached(b.root / "file") as inside:
         with pytest.MonkeyPatch.context() as patch, pytest.raises(Killed):
-            patch.setattr(FormerRows, "_insert", killed)
+            patch.setattr(FormerRows, "add", killed)
+            patch.setattr(FormerRows, "add_origins", killed)
             write(a, b, "last")
         write_keeping_size_and_time(inside, text.upper() if is_written else text)
     if is_copied:
@@ -206,7 +207,8 @@ def test_a_write_after_an_earlier_release_was_killed_in_a_commit(pair):
     a, b = pair
     with detached(b.root / "file") as inside:
         with pytest.MonkeyPatch.context() as patch, pytest.raises(Killed):
-            patch.setattr(FormerRows, "_insert", killed)
+            patch.setattr(FormerRows, "add", killed)
+            patch.setattr(FormerRows, "add_origins", killed)
             write(a, b, "second")
         write_keeping_size_and_time(inside, "other")
     b.store.index.execute("DELETE FROM meta WHERE key LIKE 'versions_%'")
