@@ -19,11 +19,16 @@ def turns(peers: Sequence[type[Peer]], runs: int, once: Collection[str] = ()) ->
     return [kind for number in range(runs) for kind in peers if number == 0 or kind.name not in once]
 
 
+def in_order(names: Collection[str]) -> list[Scenario]:
+    """The named scenarios, each once and after those that it builds on."""
+    return [scenario for name, scenario in SCENARIOS.items() if name in names]
+
+
 def run(bench: Bench, peers: Sequence[type[Peer]], scenarios: Sequence[str]) -> list[Result]:
     """Every scenario with every peer that knows it. Raises LabError where no lab can be had at all."""
     results = []
     for kind in peers:
-        for result in _run_peer(bench, kind, [SCENARIOS[scenario] for scenario in scenarios]):
+        for result in _run_peer(bench, kind, in_order(scenarios)):
             results.append(result)
             _tell(result)
     return results

@@ -26,7 +26,7 @@ from benchmarks.measure import Sizes  # noqa: E402
 from benchmarks.meters import Metered, sampling  # noqa: E402
 from benchmarks.peers import PEERS  # noqa: E402
 from benchmarks.reserve import Reserve  # noqa: E402
-from benchmarks.run import turns  # noqa: E402
+from benchmarks.run import in_order, turns  # noqa: E402
 from benchmarks.scenarios import SCENARIOS  # noqa: E402
 from benchmarks.stage import Bench  # noqa: E402
 from benchmarks.trees import (  # noqa: E402
@@ -83,6 +83,10 @@ def test_waiting_checks_every_mark_and_tells_when_the_last_one_changed(tmp_path:
 def test_peers_take_turns_and_some_only_the_first() -> None:
     peers = [PEERS["l2sync"], PEERS["l2sync-python"], PEERS["rsync"]]
     assert turns(peers, 2, once=["l2sync-python"]) == [*peers, peers[0], peers[2]]
+
+
+def test_a_tree_is_copied_once_and_before_it_is_edited() -> None:
+    assert [one.name for one in in_order(["edits", "tree", "tree"])] == ["tree", "edits"]
 
 
 def test_an_earlier_commit_gets_what_our_environment_lacks(tmp_path: Path) -> None:
