@@ -38,6 +38,7 @@ class TreeAccess:
         batches: Batches,
         copies_aside: bool,
         writers: WriterTest,
+        mounted: MountedFiles,
     ) -> None:
         self._index = index
         self._guard = guard
@@ -47,7 +48,7 @@ class TreeAccess:
         self._batches = batches
         self._copies_aside = copies_aside
         self._writers = writers
-        self.mounted = MountedFiles(index)
+        self.mounted = mounted
         self._recovered = False
         self._index_failed = False
         self._held: Beneath | None = None

@@ -23,7 +23,7 @@ from .commit.unclosed_directories import UnclosedDirectories
 from .fs.tree_root import Beneath
 from .fs.usable_space import usable_space
 from .history.ancestor_records import RecordWriter
-from .history.mounted_files import Notice
+from .history.mounted_files import MountedFiles, Notice
 from .history.opened_directories import forget_openings
 from .history.quarantine import set_aside
 from .history.versions import Versions
@@ -112,6 +112,7 @@ class TreeStore:
             self._batches,
             options.copies_aside,
             self.open_files.writers,
+            MountedFiles(index, self._versions.former),
         )
         self.history = TreeHistory(self._access, index, guard.root, self._versions, self.trust, node_name)
         """Kept versions and conflicts, for those who bring them back and settle them."""
@@ -160,7 +161,7 @@ class TreeStore:
     def _relieve(self, beneath: Beneath) -> None:
         """The file system is full: free what is kept only for a while."""
         self._batches.reservations.free_caches(beneath, self.room[1], BALLAST_SIZE)
-        self._access.mounted.free_space(beneath, self._versions.former)
+        self._access.mounted.free_space(beneath)
         self._batches.spares.clear()
         self.hashing.busy.clear()
 

@@ -6,6 +6,7 @@ import contextlib
 import errno
 import os
 import struct
+from collections.abc import Container
 from functools import cached_property
 
 import msgspec
@@ -21,10 +22,14 @@ from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.former_rows import Former, FormerRows
 from l2sync.store.index.index import Index, Row
+from l2sync.store.private_area import RETIRED_AREA
 from l2sync.store.staging.annexes import Annex
 from l2sync.store.staging.old_file_watches import watches_of
-from l2sync.store.staging.retired_names import Stamp, retired_digest, stamp_of
+from l2sync.store.staging.retired_names import Stamp, is_exempt, retired_digest, stamp_of
 from l2sync.store.staging.sweep import MountSnapshot
+
+from .kept import AREA as VERSIONS
+from .unverified_files import UnverifiedFiles
 
 _NOTE = msgspec.msgpack.Decoder(tuple[bytes, int, bytes])
 """Path, size and chunks."""
@@ -37,6 +42,7 @@ class FormerContent:
         self._beneath, self._mounts, self._former = beneath, mounts, former.rows
         self._table = former
         self._watches = watches_of(beneath)
+        self._unverified = UnverifiedFiles()
 
     @cached_property
     def _all_rows(self) -> dict[bytes | int | None, list[Former]]:
@@ -80,6 +86,26 @@ class FormerContent:
             return True
         return False if entry is not None or self._watches.is_broken(status) else None
 
+    def is_retired_intact(self, system: System, inode: int, child: bytes, directory: int, stamp: Stamp) -> bool | None:
+        """As `is_intact`, for a retired file. After None, nothing is lost with it if it has its stamp."""
+        intact = self.is_intact(system, inode, child, directory, stamp)
+        if intact is None and stamp_of(stat_beneath(directory, child)) == stamp:
+            self.keep_unverified(system, TreePath(RETIRED_AREA + b"/" + child), directory)
+        return intact
+
+    def keep_unverified(self, system: System, place: TreePath, directory: int, exempt: Container[bytes] = ()) -> None:
+        """Call this before a file whose former content is unknown is taken as it is. Raises OSError.
+
+        ``directory``: its open directory. ``exempt``: the places of the versions that need no verification.
+        """
+        if parent(place) == RETIRED_AREA:
+            is_needed = not is_exempt(name(place))
+        else:  # a file in the quarantine has its digest in its directory's name
+            is_needed = place.startswith(VERSIONS + b"/") and place not in exempt
+        status = stat_beneath(directory, name(place))
+        if is_needed and status.st_size and not self._watches.is_unbroken(status):
+            self._unverified.add(system, place, directory)
+
     def add_copy(self, path: TreePath, inode: int, stamp: Stamp, copy: os.stat_result) -> bool:
         """Give a kept version's entry to its copy, in a new row. Returns False if that is unknown. Raises OSError."""
         if (entry := self._entry(self._beneath.home, inode, stamp, path)) is None:
@@ -101,10 +127,11 @@ class FormerContent:
         """The last path of an old file. Raises OSError."""
         return None if (entry := self._entry(system, inode, stamp)) is None else entry.path
 
-    def note_pinned(self, system: System, is_first: bool) -> None:
+    def note_pinned(self, system: System, is_first: bool, exempt: Container[bytes]) -> None:
         """Add to the probes what their files held, since they may stay pinned for months. Raises OSError.
 
-        ``is_first``: whether this is the first check of the file system since the agent started.
+        ``is_first``: whether this is the first check of the file system since the agent started. ``exempt``: as for
+        `keep_unverified`.
         """
         if not (self._former or is_first or self._watches.has_new):
             return
@@ -119,6 +146,7 @@ class FormerContent:
                     entry = _as_read(system, name(place), fd)
                     if self._watches.is_broken(status):
                         continue
+                    self.keep_unverified(system, place, fd, exempt)
                 notes[inode] = _note(entry)
         references.add_notes(notes)
 
@@ -133,7 +161,7 @@ class FormerContent:
 
 
 def add_former_row(index: Index, former: FormerRows, system: System, child: bytes, directory: int) -> None:
-    """Add the row of a file that a command replaces. The index may lack it. Never raises OSError."""
+    """Add the row of a file that the index may lack: one that a command replaces, or a copy. Never raises OSError."""
     with contextlib.suppress(OSError, Unsettled):
         signed = signature(status := stat_beneath(directory, child))
         sharing = index.sharing(status.st_ino)

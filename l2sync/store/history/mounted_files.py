@@ -45,8 +45,9 @@ from l2sync.store.staging.stuck_files import stuck_files
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
 from l2sync.store.staging.sweep import MountSnapshot, Rescue, sweep
 
-from .former_content import FormerContent
+from .former_content import FormerContent, add_former_row
 from .kept import AREA as VERSIONS
+from .unverified_files import unverified_warning
 from .versions import Versions
 
 _MAX_MOUNTS = 1024
@@ -77,14 +78,14 @@ class _Mounted(NamedTuple):
 class MountedFiles:
     """The bind mounts of what is, or was, in one tree."""
 
-    def __init__(self, index: Index) -> None:
+    def __init__(self, index: Index, former: FormerRows) -> None:
         self.notices: tuple[Notice, ...] = ()
         """As of the last check. Any thread."""
         self.warnings: tuple[str, ...] = ()
         """As of the last `settle`: sentences on old files that can't be removed. Any thread."""
         self.unreported: frozenset[TreePath] = frozenset()
         """As of the last check: the changed hard links of replaced files. A watcher hears only of the mounted name."""
-        self._index = index
+        self._index, self._former = index, former
         self._linked: dict[tuple[int, int], TreePath] = {}
         """The replaced files that may have other names in the tree: the path that was mounted, by inode."""
         self._unscanned: set[tuple[int, int]] = set()
@@ -119,10 +120,10 @@ class MountedFiles:
             yield
         self.check(beneath)
 
-    def free_space(self, beneath: Beneath, former: FormerRows) -> None:
+    def free_space(self, beneath: Beneath) -> None:
         """Remove the retired files that are final, and leave the others to `settle`. Never raises OSError."""
-        content = FormerContent(beneath, mounts := MountSnapshot(), former)
-        sweep(beneath, mounts, Rescue(content.is_intact, lambda *_: None))
+        content = FormerContent(beneath, mounts := MountSnapshot(), self._former)
+        sweep(beneath, mounts, Rescue(content.is_retired_intact, lambda *_: None))
 
     def settle(self, beneath: Beneath, versions: Versions) -> None:
         """Remove the retired files, or move them to the quarantine, and then `check`. Never raises OSError."""
@@ -138,7 +139,7 @@ class MountedFiles:
             # First, so that no write falls between the two readings.
             digest = content_digest(child, directory, system.xattrs)
             path = paths.get(inode) or content.path_of(system, inode, stamp) or b"inode-%d" % inode
-            if (intact := content.is_intact(system, inode, child, directory, stamp)) and is_pinned:
+            if (intact := content.is_retired_intact(system, inode, child, directory, stamp)) and is_pinned:
                 touched[child] = status.st_ctime_ns
                 return
             if intact:
@@ -152,10 +153,11 @@ class MountedFiles:
                 rename_beneath(child, directory, name(rest), fd, RENAME_NOREPLACE)
             rescued.append(child)
 
-        sweep(beneath, mounts, Rescue(content.is_intact, rescue))
+        sweep(beneath, mounts, Rescue(content.is_retired_intact, rescue))
         self._forget_settled(beneath, versions, mounts, content)
-        warnings = (stuck_files(system).warning(system.path_of(RETIRED_AREA)) for system in old_file_areas(beneath))
-        self.warnings = tuple(filter(None, warnings))
+        systems = old_file_areas(beneath)
+        stuck = (stuck_files(system).warning(system.path_of(RETIRED_AREA)) for system in systems)
+        self.warnings = tuple(filter(None, (*stuck, *map(unverified_warning, systems))))
         if rescued:
             self._refresh(beneath, fully=True)
         self.check(beneath)
@@ -174,16 +176,14 @@ class MountedFiles:
             for system in systems:
                 (references := mounts.references(system)).forget_released()
                 pinned.update(references.pinned_inodes)
-                content.note_pinned(system, is_first=system not in self._settled)
+                content.note_pinned(system, system not in self._settled, versions.exempt_places)
                 self._settled.add(system)
             noted = mounts.references(beneath.home).pinned_places
         paths, inodes = versions.unsettled_paths(stuck_files(beneath.home), noted or ()), stuck | pinned
         if noted is not None and not paths and not stuck:
             versions.former.clear()
         else:
-            versions.former.trim(
-                lambda path, row: path in paths or signed_inode(row.signature) in inodes, versions.unsettled_places
-            )
+            versions.trim_rows(lambda path, row: path in paths or signed_inode(row.signature) in inodes, noted or ())
         self._touched = {child: at for child, at in self._touched.items() if retired_inode(child) in pinned}
         watches_of(beneath).clear(except_for=stuck | pinned)
 
@@ -274,6 +274,7 @@ class MountedFiles:
                 if keep is not None and fits(fd, status.st_blocks * 512):
                     (copy := Copy(PARTIAL, fd)).make(name(path), fd)
                     try:
+                        add_former_row(self._index, self._former, system, PARTIAL, fd)
                         keep(PARTIAL, fd)
                     finally:
                         copy.discard()

@@ -63,12 +63,12 @@ from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
 from l2sync.store.staging.old_file_watches import watches_of
 from l2sync.store.staging.references import Candidate, References, relink_lock
-from l2sync.store.staging.retired_files import retire, retire_or_remove, retiring_into
+from l2sync.store.staging.retired_files import exempting, retire, retire_or_remove, retiring_into
 from l2sync.store.staging.retired_names import NO_CONTENT, Stamp, candidate, outdated_stamp, stamp_of
 from l2sync.store.staging.stuck_files import StuckFiles, stuck_files
 from l2sync.store.staging.sweep import MountSnapshot, sweep
 
-from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
+from .ancestor_records import RecordBuilder, RecordWriter, has_record, record_name, record_sizes, remove_records
 from .evictions import Evictions
 from .former_content import FormerContent
 from .kept import AREA, Kept
@@ -76,6 +76,7 @@ from .kept_content import KeptContent
 from .opened_directories import former_access
 from .origins import Origins
 from .retention import Retention
+from .settled_time import SettledTime
 
 _RECORD_AREA = TreePath(RECORD_AREA)
 _ID = re.compile(rb"(\d{8}-\d{6})\.(\d{9})-[A-Za-z0-9._-]{1,64}")
@@ -115,6 +116,7 @@ class Versions:
         self.evictions = Evictions(index)
         self._known: Retention | None = None
         self._is_counted = False
+        self.settled_time = SettledTime(index)
         self._was_settled = bool(index.meta(_SETTLED))
         self._time_key = _SETTLED if self._was_settled else _TRACKED
         saved = index.meta(self._time_key) or ""
@@ -125,14 +127,21 @@ class Versions:
         """Of those that were touched, mounted or open: the stamps with which they left the tree."""
         self._inodes: dict[TreePath, int] = {}
         """Of the unsettled files: the inodes by which their rows are found."""
+        self.exempt_places: set[TreePath] = set()
+        """Of the unsettled files: those that were settled before the index was lost, and those of earlier releases,
+        which have no record. They need no verification."""
         self._new_origins: dict[TreePath, bytes] = {}
         self._has_made_copy = False
         """Since `_SETTLED`. That time must pass a copy before its row goes."""
 
-    @property
-    def unsettled_places(self) -> Container[TreePath]:
-        """The places of the kept files that a bind mount may still write to."""
-        return self._unsettled
+    def trim_rows(self, is_needed: Callable[[TreePath, Row], bool], pinned: Container[bytes]) -> None:
+        """Drop the former rows that aren't needed, if many have piled up. ``pinned``: as for `unsettled_paths`."""
+        if not self.former.has_piled_up:
+            return
+        doubtful = self._unsettled.keys() - self.exempt_places - self.former.origins.keys()
+        if self._is_counted and all(place in pinned for place in doubtful):
+            self.settled_time.note_trimmed()
+        self.former.trim(is_needed, self._unsettled)
 
     def has_unsettled(self, references: References) -> bool:
         """Whether a bind mount may still write to a kept file that no probe names. Raises OSError."""
@@ -179,6 +188,7 @@ class Versions:
         if kept.kind is Kind.FILE:
             self._new_origins[place := kept.place] = signed
             self._has_made_copy |= is_copy
+            self.settled_time.note_kept(kept.kept_ns)
             if not is_copy:
                 self._unsettled[place], self._inodes[place] = (kept.size, kept.mtime_ns), signed_inode(signed)
         if self._known is not None:
@@ -199,6 +209,7 @@ class Versions:
                 since, found = self._settled_ns or time.time_ns(), dict[TreePath, Stamp]()
                 origins = Origins(beneath, self.former, references)
                 for one in (one for one in self._known if one.kind is Kind.FILE):
+                    self.settled_time.note_kept(one.kept_ns)
                     is_recent = one.kept_ns >= since or (not self._was_settled and origins.has_unclaimed_row(one.path))
                     if is_recent or one.place in probed or one.place in self.former.origins:
                         inode, found[one.place] = origins.of(one)
@@ -206,8 +217,18 @@ class Versions:
                             self._inodes.setdefault(one.place, inode)
                     elif not self._was_settled:
                         found[one.place] = one.size, one.mtime_ns
+                earlier = (one for one in self._known if one.place in found and one.place not in self._unsettled)
+                self.exempt_places = {one.place for one in earlier if self._is_exempt(beneath, one, probed)}
                 self._unsettled, self._is_counted = found | self._unsettled, True
         return self._known
+
+    def _is_exempt(self, beneath: Beneath, kept: Kept, probed: Container[bytes]) -> bool:
+        if kept.place in self.former.origins:
+            return False
+        if kept.kept_ns < (settled_ns := self.settled_time.get(beneath.home)) and kept.place not in probed:
+            return True
+        is_index_lost = bool(settled_ns) and not self._was_settled  # a power failure may have cost the record, too
+        return not is_index_lost and not has_record(beneath, kept.place)
 
     def settle(self, beneath: Beneath, mounts: MountSnapshot, content: FormerContent) -> dict[int, TreePath]:
         """Retire the kept files that were written to. Returns their paths, by inode. Never raises OSError."""
@@ -232,12 +253,14 @@ class Versions:
                         del self._unsettled[place]
                 except OSError as error:
                     references.note_failure(place, error)
-            if had_any and self._is_counted and not self.has_unsettled(references):
+            is_settled = self._is_counted and not self.has_unsettled(references)
+            if is_settled and (self.settled_time.note_settled(beneath.home) or had_any):
                 self._save_time(_SETTLED)
                 self._has_made_copy = False
         stuck_files(beneath.home).keep_only(AREA, self._unsettled)
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
         self._inodes = {place: one for place, one in self._inodes.items() if place in self._unsettled}
+        self.exempt_places &= self._unsettled.keys()
         return written
 
     def _is_copy(self, place: TreePath, status: os.stat_result) -> bool:
@@ -298,7 +321,10 @@ class Versions:
         stamp, status = self._unsettled[place], os.lstat(name(place), dir_fd=directory)
         path, has_stamp = TreePath(parent(place)[len(AREA) + 1 :]), stamp_of(status) == stamp
         intact = content.is_intact(beneath.home, path, name(place), directory, self._first_stamps.get(place, stamp))
-        if has_stamp if intact is None else intact:
+        if intact is None and has_stamp:
+            content.keep_unverified(beneath.home, place, directory, self.exempt_places)
+            return True
+        if intact:
             return True
         written[status.st_ino] = path
         self._unsettled[place] = outdated_stamp(stamp) if has_stamp else stamp
@@ -318,7 +344,7 @@ class Versions:
                 try:
                     if not digest and self._is_copy(place, os.lstat(name(place), dir_fd=directory)):
                         self._follow_copies(beneath)
-                    with retiring_into(beneath):
+                    with retiring_into(beneath), exempting(place in self.exempt_places):
                         retire(name(place), directory, self._unsettled[place], digest=digest)
                 except OSError:
                     self.recount()
@@ -475,6 +501,7 @@ class Keeping:
             return False
         place = self._directory(TreePath(AREA + b"/" + path))
         now, record = time.time_ns(), self._builder.of_file(path, status, row)
+        self._versions.settled_time.before_keeping(self._beneath.home, now)
         while True:
             kept = Kept(path, _id(now, author), kind, status.st_size, status.st_mtime_ns, now, cost + len(record))
             try:
@@ -525,6 +552,7 @@ class Keeping:
         All have this record, for which `has_record` holds. Raises OSError.
         """
         place, now = TreePath(AREA + b"/" + directory if directory else AREA), time.time_ns()
+        self._versions.settled_time.before_keeping(self._beneath.home, now)
         source, max_blocks = self._versions.records.shared[record], (self._versions.most - _EACH) // 512
         areas = self._directory(place), self._directory(_RECORD_AREA), source, min(max_blocks, ANY_BLOCKS)
         ids = {author: _id(now, author) for author in {author for _, author, _ in files}}

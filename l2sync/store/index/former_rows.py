@@ -22,7 +22,7 @@ Former: TypeAlias = tuple[TreePath, Row]
 _TABLE = "CREATE TABLE IF NOT EXISTS former_rows(record BLOB NOT NULL)"
 _RECORD = msgspec.msgpack.Decoder(list[tuple[TreePath, bytes, bytes]])
 """Path, packed entry and signature of each file. An origin has a place instead of the path, and no entry."""
-_SLACK = 4 << 20
+SLACK = 4 << 20
 """Bytes that may pile up before `trim` sorts the rows out."""
 _SIGNATURE_SIZE = 52
 _INODE_END = 8
@@ -106,11 +106,15 @@ class FormerRows:
         if self.rows or self._origins:
             self._replace([], {})
 
+    @property
+    def has_piled_up(self) -> bool:
+        """Whether so much has been added that a `trim` is worth its time."""
+        return _size(self.rows) > 2 * self._trimmed + SLACK
+
     def trim(self, is_needed: Callable[[TreePath, Row], bool], places: Container[TreePath]) -> None:
-        """If much has been added, keep only the last row of each needed file, and the origins of these places."""
-        if _size(self.rows) > 2 * self._trimmed + _SLACK:
-            last = {(path, row.signature[:_INODE_END]): (path, row) for path, row in self.rows if is_needed(path, row)}
-            self._replace(list(last.values()), {place: one for place, one in self._origins.items() if place in places})
+        """Keep only the last row of each needed file, and the origins of these places."""
+        last = {(path, row.signature[:_INODE_END]): (path, row) for path, row in self.rows if is_needed(path, row)}
+        self._replace(list(last.values()), {place: one for place, one in self._origins.items() if place in places})
 
     def _replace(self, rows: list[Former], origins: dict[TreePath, bytes]) -> None:
         self._rows, self._origins, self._trimmed = rows, origins, _size(rows)

@@ -20,7 +20,7 @@ from l2sync.store.private_area import AREAS, COPIES, RETIRED
 
 from .marker import MARK, replace_file
 
-_FILES = b"id", b"written", b"former"
+_FILES = b"id", b"written", b"former", b"settled"
 _DEEP = b"versions", COPIES, RETIRED
 """The areas whose directories are used again. The others get a new one each time."""
 _MAX_BYTES = 4096

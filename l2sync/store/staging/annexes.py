@@ -29,7 +29,7 @@ from l2sync.store.root.reclaim import seize_areas
 _SUFFIX = b".annex"
 NAME = re.compile(re.escape(PREFIX) + rb"[0-9a-f]{16}" + re.escape(_SUFFIX))
 _AREAS = RETIRED, b"aside"
-_OWN = b"retired-", b"probe-", b"mounted-"
+_OWN = b"retired-", b"probe-", b"mounted-", b"unverified-"
 """Begin the names that the agent gives in the areas."""
 _KEY = "annexes"
 """The index's key of `Annexes._known`."""

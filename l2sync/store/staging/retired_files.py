@@ -29,7 +29,7 @@ from l2sync.store.root.ballast import with_ballast
 from .annexes import Annex, annexes_of
 from .old_file_watches import watches_of
 from .references import LinkRemover
-from .retired_names import Stamp, retired_name, stamp_of
+from .retired_names import EXEMPT, Stamp, retired_name, stamp_of
 from .sweep import MountSnapshot, Remove, sweep_area, unlink
 
 _MAX_OPEN_ANNEXES = 64
@@ -41,6 +41,7 @@ class _Retiring:
     link_remover: Callable[[System], LinkRemover]
     has_used_annex: bool = False
     """Since the last sweep."""
+    default_digest: bytes = b""
 
 
 _current = ContextVar[_Retiring | None]("retiring", default=None)
@@ -59,6 +60,19 @@ def retiring_into(beneath: Beneath) -> Iterator[None]:
             _current.reset(token)
 
 
+@contextlib.contextmanager
+def exempting(is_exempt: bool = True) -> Iterator[None]:
+    """The files that the block retires need not be kept if their former content is unknown. Don't nest it."""
+    if not is_exempt or (current := _current.get()) is None:
+        yield
+        return
+    current.default_digest = EXEMPT
+    try:
+        yield
+    finally:
+        current.default_digest = b""
+
+
 def watch_old_file(fd: int, status: os.stat_result) -> None:
     """Call this for an open regular file that is to be kept or retired, before its last check."""
     if (current := _current.get()) is not None:
@@ -74,7 +88,8 @@ def retire(child: bytes, directory: int, stamp: Stamp, at_once: Remove | None = 
     if not stat.S_ISREG(status.st_mode) or current is None:
         (at_once or unlink)(child, directory)
         return
-    new = retired_name(status.st_dev, status.st_ino, stamp, digest + secrets.token_hex(4).encode())
+    unique = (digest or current.default_digest) + secrets.token_hex(4).encode()
+    new = retired_name(status.st_dev, status.st_ino, stamp, unique)
     system = _move(current, child, directory, new)
     if status.st_nlink > 1 and stamp_of(status) == stamp:
         # A mount goes on showing the removed name, and so protects the inode's last one.

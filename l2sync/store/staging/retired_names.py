@@ -19,6 +19,9 @@ HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)(?:-([0-9a-f]{32}))?")
 RETIRED_NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
 NO_CONTENT = b"0" * 32
 """The digest of a file that is to count as written."""
+EXEMPT = b"e"
+"""Stands for the digest of a file that may be removed although its former content is unknown."""
+_EXEMPT = re.compile(rb"-e[0-9a-f]{8}\Z")
 _DIGEST = re.compile(rb"-([0-9a-f]{32})[0-9a-f]{8}\Z")
 
 
@@ -43,6 +46,11 @@ def retired_inode(child: bytes) -> int:
 def retired_digest(child: bytes) -> bytes | None:
     """The digest in the name that `retire_unindexed` has given to a file; None for any other name."""
     return match[1] if RETIRED_NAME.fullmatch(child) and (match := _DIGEST.search(child)) else None
+
+
+def is_exempt(child: bytes) -> bool:
+    """Whether a `retired_name` has `EXEMPT`."""
+    return _EXEMPT.search(child) is not None
 
 
 def candidate(place: TreePath, status: os.stat_result) -> Candidate:

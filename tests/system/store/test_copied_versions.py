@@ -227,4 +227,4 @@ def test_the_agents_own_copy_is_not_compared_with_a_later_file(site, monkeypatch
         (s.here / "file").write_text(content)
         s.sync()
     restart(s.b)
-    assert notices(s.b) == [] and len(s.b.store.history.versions()) == 2
+    assert notices(s.b) == [] and len(s.b.store.history.versions()) == 2 and not left_over(s.b)

@@ -281,6 +281,9 @@ def test_many_stuck_files_are_tried_a_few_at_a_time_and_go_together(pair, monkey
             shutil.rmtree(b.root / ".l2sync/retired")
             assert notices(b) == [] and not b.store.warnings
     assert notices(b) == [] and bool(b.store.warnings) == bool(left_over(b))
+    if (lacking, end) == ("hard links", "the cause ends"):  # no rows are kept where no probe works
+        assert notices(b) == [] and len(list(b.root.glob(".l2sync/aside/unverified-*/*"))) == 600
+        shutil.rmtree(b.root / ".l2sync/aside")
     assert notices(b) == [] and not b.store.warnings and not left_over(b)
 
 

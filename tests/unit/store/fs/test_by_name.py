@@ -59,6 +59,8 @@ NAMES_IN = {
     "sweep": {"unlink"},
     "references": {"rename", "link", "unlink"},
     "ballast": {"unlink"},
+    "settled_time": {"unlink"},
+    "unverified_files": {"link"},
     "mounted_files": {"rename_beneath", "rmtree"},
     "former_markers": {"unlink"},
     "kept_chunks": {"unlink"},
