@@ -131,8 +131,6 @@ class Versions:
         """Of the unsettled files: those that were settled before the index was lost, and those of earlier releases,
         which have no record. They need no verification."""
         self._new_origins: dict[TreePath, bytes] = {}
-        self._has_made_copy = False
-        """Since `_SETTLED`. That time must pass a copy before its row goes."""
 
     def trim_rows(self, is_needed: Callable[[TreePath, Row], bool], pinned: Container[bytes]) -> None:
         """Drop the former rows that aren't needed, if many have piled up. ``pinned``: as for `unsettled_paths`."""
@@ -187,7 +185,6 @@ class Versions:
         """Add a version that was kept. ``signed``: the signature with which a regular file left the tree."""
         if kept.kind is Kind.FILE:
             self._new_origins[place := kept.place] = signed
-            self._has_made_copy |= is_copy
             self.settled_time.note_kept(kept.kept_ns)
             if not is_copy:
                 self._unsettled[place], self._inodes[place] = (kept.size, kept.mtime_ns), signed_inode(signed)
@@ -238,7 +235,7 @@ class Versions:
         written, final = dict[int, TreePath](), list[Candidate]()
         references, watches = mounts.references(beneath.home), watches_of(beneath)
         with contextlib.suppress(OSError):
-            had_any = self._has_made_copy or self.has_unsettled(references)
+            had_any = self.has_unsettled(references)
             for place in [place for place in self._unsettled if place not in references.postponed]:
                 try:
                     if (status := self._check(beneath, place, mounts, content, written)) is not None:
@@ -255,8 +252,7 @@ class Versions:
                     references.note_failure(place, error)
             is_settled = self._is_counted and not self.has_unsettled(references)
             if is_settled and (self.settled_time.note_settled(beneath.home) or had_any):
-                self._save_time(_SETTLED)
-                self._has_made_copy = False
+                self._save_time(_SETTLED)  # also after the agent's own copy: it must pass that before its row goes
         stuck_files(beneath.home).keep_only(AREA, self._unsettled)
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
         self._inodes = {place: one for place, one in self._inodes.items() if place in self._unsettled}
