@@ -116,7 +116,7 @@ class Versions:
         self.evictions = Evictions(index)
         self._known: Retention | None = None
         self._is_counted = False
-        self.settled_time = SettledTime(index)
+        self._settled_time = SettledTime()
         self._was_settled = bool(index.meta(_SETTLED))
         self._time_key = _SETTLED if self._was_settled else _TRACKED
         saved = index.meta(self._time_key) or ""
@@ -137,9 +137,14 @@ class Versions:
         if not self.former.has_piled_up:
             return
         doubtful = self._unsettled.keys() - self.exempt_places - self.former.origins.keys()
-        if self._is_counted and all(place in pinned for place in doubtful):
-            self.settled_time.note_trimmed()
-        self.former.trim(is_needed, self._unsettled)
+        is_complete = self._is_counted and all(place in pinned for place in doubtful)
+        time_ns = self._settled_time.newest_ns + 1 if is_complete else self.former.trimmed_ns
+        self.former.trim(is_needed, self._unsettled, time_ns)
+
+    def before_keeping(self, beneath: Beneath, kept_ns: int) -> None:
+        """A version with this time must not count as settled, although the clock may have been set back."""
+        self.former.lower_trimmed(kept_ns)
+        self._settled_time.before_keeping(beneath.home, kept_ns)
 
     def has_unsettled(self, references: References) -> bool:
         """Whether a bind mount may still write to a kept file that no probe names. Raises OSError."""
@@ -185,7 +190,7 @@ class Versions:
         """Add a version that was kept. ``signed``: the signature with which a regular file left the tree."""
         if kept.kind is Kind.FILE:
             self._new_origins[place := kept.place] = signed
-            self.settled_time.note_kept(kept.kept_ns)
+            self._settled_time.note_kept(kept.kept_ns)
             if not is_copy:
                 self._unsettled[place], self._inodes[place] = (kept.size, kept.mtime_ns), signed_inode(signed)
         if self._known is not None:
@@ -204,9 +209,10 @@ class Versions:
             self._known = Retention(_count(beneath))
             if probed is not None:
                 since, found = self._settled_ns or time.time_ns(), dict[TreePath, Stamp]()
+                since = min(since, self._settled_time.get(beneath.home) or since)  # the index may be an older one
                 origins = Origins(beneath, self.former, references)
                 for one in (one for one in self._known if one.kind is Kind.FILE):
-                    self.settled_time.note_kept(one.kept_ns)
+                    self._settled_time.note_kept(one.kept_ns)
                     is_recent = one.kept_ns >= since or (not self._was_settled and origins.has_unclaimed_row(one.path))
                     if is_recent or one.place in probed or one.place in self.former.origins:
                         inode, found[one.place] = origins.of(one)
@@ -222,7 +228,8 @@ class Versions:
     def _is_exempt(self, beneath: Beneath, kept: Kept, probed: Container[bytes]) -> bool:
         if kept.place in self.former.origins:
             return False
-        if kept.kept_ns < (settled_ns := self.settled_time.get(beneath.home)) and kept.place not in probed:
+        settled_ns = self._settled_time.get(beneath.home)
+        if kept.kept_ns < max(settled_ns, self.former.trimmed_ns) and kept.place not in probed:
             return True
         is_index_lost = bool(settled_ns) and not self._was_settled  # a power failure may have cost the record, too
         return not is_index_lost and not has_record(beneath, kept.place)
@@ -251,7 +258,7 @@ class Versions:
                 except OSError as error:
                     references.note_failure(place, error)
             is_settled = self._is_counted and not self.has_unsettled(references)
-            if is_settled and (self.settled_time.note_settled(beneath.home) or had_any):
+            if is_settled and (self._settled_time.note_settled(beneath.home) or had_any):
                 self._save_time(_SETTLED)  # also after the agent's own copy: it must pass that before its row goes
         stuck_files(beneath.home).keep_only(AREA, self._unsettled)
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
@@ -497,7 +504,7 @@ class Keeping:
             return False
         place = self._directory(TreePath(AREA + b"/" + path))
         now, record = time.time_ns(), self._builder.of_file(path, status, row)
-        self._versions.settled_time.before_keeping(self._beneath.home, now)
+        self._versions.before_keeping(self._beneath, now)
         while True:
             kept = Kept(path, _id(now, author), kind, status.st_size, status.st_mtime_ns, now, cost + len(record))
             try:
@@ -548,7 +555,7 @@ class Keeping:
         All have this record, for which `has_record` holds. Raises OSError.
         """
         place, now = TreePath(AREA + b"/" + directory if directory else AREA), time.time_ns()
-        self._versions.settled_time.before_keeping(self._beneath.home, now)
+        self._versions.before_keeping(self._beneath, now)
         source, max_blocks = self._versions.records.shared[record], (self._versions.most - _EACH) // 512
         areas = self._directory(place), self._directory(_RECORD_AREA), source, min(max_blocks, ANY_BLOCKS)
         ids = {author: _id(now, author) for author in {author for _, author, _ in files}}

@@ -21,7 +21,10 @@ Former: TypeAlias = tuple[TreePath, Row]
 
 _TABLE = "CREATE TABLE IF NOT EXISTS former_rows(record BLOB NOT NULL)"
 _RECORD = msgspec.msgpack.Decoder(list[tuple[TreePath, bytes, bytes]])
-"""Path, packed entry and signature of each file. An origin has a place instead of the path, and no entry."""
+"""Path, packed entry and signature of each file. An origin has a place instead of the path, and no entry.
+
+`FormerRows.trimmed_ns` has neither, and its digits instead of the signature.
+"""
 SLACK = 4 << 20
 """Bytes that may pile up before `trim` sorts the rows out."""
 _SIGNATURE_SIZE = 52
@@ -41,6 +44,7 @@ class FormerRows:
         self._trimmed = 0
         """Their bytes after the last `trim`."""
         self._has_table = False
+        self._trimmed_ns = 0
 
     @property
     def rows(self) -> list[Former]:
@@ -56,17 +60,37 @@ class FormerRows:
             self._rows = self._load()
         return self._origins
 
+    @property
+    def trimmed_ns(self) -> int:
+        """Versions that were kept before this time need no rows, unless they have an origin. 0 if a record is lost."""
+        if self._rows is None:
+            self._rows = self._load()
+        return self._trimmed_ns
+
+    def lower_trimmed(self, time_ns: int) -> None:
+        """Make `trimmed_ns` no later than this."""
+        if self.trimmed_ns > time_ns:
+            self._trimmed_ns = time_ns
+            self._insert(_record([], {}, time_ns))
+
     def _load(self) -> list[Former]:
+        is_damaged = False
         rows, query = list[Former](), "SELECT 1 FROM sqlite_master WHERE name='former_rows'"
         self._has_table = self._index.execute(query).fetchone() is not None
         for (record,) in self._index.execute("SELECT record FROM former_rows").fetchall() if self._has_table else ():
-            with suppress(ValueError, TypeError, struct.error):  # it is damaged, and its files count as unknown
+            try:
                 for path, packed, signature in _RECORD.decode(record):
                     if packed:
                         unpack_entry(expand(packed))
                         rows.append((path, self.row_of(packed, signature)))
                     elif len(signature) == _SIGNATURE_SIZE:
                         self._origins[path] = signature
+                    elif not path:
+                        self._trimmed_ns = int(signature)
+            except (ValueError, TypeError, struct.error):  # its files count as unknown
+                is_damaged = True
+        if is_damaged:
+            self._trimmed_ns = 0
         with suppress(ValueError, struct.error):  # a full disk is relieved before a killed commit is recovered
             rows += (one for one in self._journaled() if one[1].kind is Kind.FILE)
         return rows
@@ -104,33 +128,36 @@ class FormerRows:
     def clear(self) -> None:
         """Remove all."""
         if self.rows or self._origins:
-            self._replace([], {})
+            self._replace([], {}, 0)
 
     @property
     def has_piled_up(self) -> bool:
         """Whether so much has been added that a `trim` is worth its time."""
         return _size(self.rows) > 2 * self._trimmed + SLACK
 
-    def trim(self, is_needed: Callable[[TreePath, Row], bool], places: Container[TreePath]) -> None:
-        """Keep only the last row of each needed file, and the origins of these places."""
+    def trim(self, is_needed: Callable[[TreePath, Row], bool], places: Container[TreePath], time_ns: int) -> None:
+        """Keep only the last row of each needed file, and the origins of these places. Sets `trimmed_ns`."""
         last = {(path, row.signature[:_INODE_END]): (path, row) for path, row in self.rows if is_needed(path, row)}
-        self._replace(list(last.values()), {place: one for place, one in self._origins.items() if place in places})
+        origins = {place: one for place, one in self._origins.items() if place in places}
+        self._replace(list(last.values()), origins, time_ns)
 
-    def _replace(self, rows: list[Former], origins: dict[TreePath, bytes]) -> None:
-        self._rows, self._origins, self._trimmed = rows, origins, _size(rows)
+    def _replace(self, rows: list[Former], origins: dict[TreePath, bytes], trimmed_ns: int) -> None:
+        self._rows, self._origins, self._trimmed, self._trimmed_ns = rows, origins, _size(rows), trimmed_ns
         with suppress(sqlite3.OperationalError):
             if not rows and not origins:
                 self._index.lazily("DELETE FROM former_rows", [()])
                 return
             with self._index.transaction():
                 self._index.execute("DELETE FROM former_rows")
-                self._index.execute("INSERT INTO former_rows VALUES(?)", (_record(rows, origins),))
+                self._index.execute("INSERT INTO former_rows VALUES(?)", (_record(rows, origins, trimmed_ns),))
 
 
 def _size(rows: list[Former]) -> int:
     return sum(len(row.packed) + _ROW_SIZE for _, row in rows)
 
 
-def _record(rows: list[Former], origins: Mapping[TreePath, bytes]) -> bytes:
+def _record(rows: list[Former], origins: Mapping[TreePath, bytes], trimmed_ns: int | None = None) -> bytes:
     items = [(path, row.packed, row.signature) for path, row in rows]
+    if trimmed_ns is not None:
+        items.append((TreePath(b""), b"", b"%d" % trimmed_ns))
     return msgspec.msgpack.encode(items + [(place, b"", signature) for place, signature in origins.items()])

@@ -135,15 +135,19 @@ def test_an_unverified_version_can_be_restored_and_replaced(pair):  # noqa: F811
     assert (b.root / "file").read_text() == "first file" and (b.root / "file").stat().st_nlink == 1
 
 
+@pytest.mark.parametrize("loss", ["state", "older state"])
 @with_versions
-def test_a_version_that_was_kept_after_the_clock_was_set_back(pair, monkeypatch):  # noqa: F811
+def test_a_version_that_was_kept_after_the_clock_was_set_back(pair, loss):  # noqa: F811
     a, b = pair
-    replace(a, b, "file")
+    (a.root / "file").write_text("second")
+    os.utime(a.root / "file", (0, 0))  # a time after that of its commit would show as a write
+    b.mirror(a)
     assert notices(b) == []
+    backup = back_up(b) if loss == "older state" else None
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(time, "time_ns", lambda now=time.time_ns: now() - 60 * SECOND)
         replace(a, b, "file", text="third")
-    lose_state(b)
+    lose_state(b, backup)
     assert "second" in unverified(b)
 
 
@@ -213,6 +217,19 @@ def test_rows_that_were_dropped_while_one_version_stayed_unsettled_are_not_misse
         assert notices(b) == []
         restart(b)
         assert unverified(b) == []
+
+
+@pytest.mark.parametrize("damage", ["UPDATE former_rows SET record=x'00'", "DROP TABLE former_rows"])
+@with_versions
+def test_a_version_whose_row_is_lost_after_others_were_dropped(pair, monkeypatch, damage):  # noqa: F811
+    a, b = pair
+    monkeypatch.setattr(former_rows, "SLACK", 0)
+    replace(a, b, *NAMES)
+    with open(b.root / os.fsdecode(b.store.history.versions(b"file")[0].place), "a"):
+        assert notices(b) == []
+    b.store.index.execute(damage)
+    restart(b)
+    assert "first file" in unverified(b)
 
 
 @pytest.mark.parametrize("then", ["expiry", "restart", "tar x"])
