@@ -19,9 +19,15 @@ def turns(peers: Sequence[type[Peer]], runs: int, once: Collection[str] = ()) ->
     return [kind for number in range(runs) for kind in peers if number == 0 or kind.name not in once]
 
 
-def in_order(names: Collection[str]) -> list[Scenario]:
-    """The named scenarios, each once and after those that it builds on."""
-    return [scenario for name, scenario in SCENARIOS.items() if name in names]
+def in_order(names: Sequence[str]) -> list[Scenario]:
+    """The named scenarios, each once. Those of a group build on each other, and so have a fixed order."""
+    ordered = dict[str, Scenario]()
+    for name in names:
+        group = SCENARIOS[name].group
+        for one in SCENARIOS.values():
+            if one.name == name or (group and one.group == group and one.name in names):
+                ordered[one.name] = one
+    return list(ordered.values())
 
 
 def run(bench: Bench, peers: Sequence[type[Peer]], scenarios: Sequence[str]) -> list[Result]:

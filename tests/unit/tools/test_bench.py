@@ -86,7 +86,8 @@ def test_peers_take_turns_and_some_only_the_first() -> None:
 
 
 def test_a_tree_is_copied_once_and_before_it_is_edited() -> None:
-    assert [one.name for one in in_order(["edits", "tree", "tree"])] == ["tree", "edits"]
+    named = ["receivers", "edits", "slow", "tree", "tree"]
+    assert [one.name for one in in_order(named)] == ["receivers", "tree", "edits", "slow"]
 
 
 def test_an_earlier_commit_gets_what_our_environment_lacks(tmp_path: Path) -> None:
