@@ -48,6 +48,12 @@ def admits_others(old: Observation, new: Observation, directory: Observation) ->
     return bool((gained if (new.gid, new_acl) == (old.gid, old_acl) else new.mode) & stat.S_IRWXG)
 
 
+def widens(old: Observation, new: Observation) -> bool:
+    """Whether a file's new mode, group or ACL may give a right to a user who is not its owner."""
+    old_users, new_users = ((one.gid, dict(one.xattrs).get(ACCESS_ACL)) for one in (old, new))
+    return bool(new.mode & ~old.mode & NOT_OWNER) or new_users != old_users
+
+
 def relies_on(directory: Entry, mine: Entry | None, theirs: Entry) -> bool:
     """Whether an entry adds a path, makes or replaces a file, or admits a user whom a directory may keep out."""
     if theirs.deleted:

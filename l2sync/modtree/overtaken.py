@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from .entry import Entry
 from .generations import writes
-from .opened_directory import FILES, NOT_OWNER
+from .opened_directory import FILES, NOT_OWNER, admits_owner, widens
 from .replicas import lineage
 
 
-def is_overtaken(mine: Entry | None, theirs: Entry, above: Iterable[tuple[Entry, Entry]], sender: int) -> bool:
-    """Whether a write that shares a private file arrives after its writer's opening, which waits for no such file.
+def is_overtaken(mine: Entry | None, theirs: Entry, above: Sequence[tuple[Entry, Entry]], sender: int) -> bool:
+    """Whether a write that shares a file with more users arrives after its writer's opening, in a batch that lacks it.
+
+    It would be restricted otherwise. An opening doesn't wait for private files, and a relay may get it after the write.
 
     ``above``: each opened directory above it, as its batch has it and as it is here. ``sender``: the current replica id
     of the batch's origin. If that lacks what it wrote under an earlier id, it was rolled back: no newer batch follows.
     """
-    if mine is None or not {mine.kind, theirs.kind} <= FILES or mine.dot == theirs.dot or mine.mode & NOT_OWNER:
+    if mine is None or not {mine.kind, theirs.kind} <= FILES or mine.dot == theirs.dot:
         return False
-    if not theirs.mode & NOT_OWNER and theirs.uid == mine.uid:
+    has_new_owner = theirs.uid != mine.uid and any(admits_owner(closed, opened, theirs) for closed, opened in above)
+    if not has_new_owner and not (theirs.mode & NOT_OWNER and widens(mine, theirs)):
         return False
     writer = lineage(theirs.dot[0])
     # A joining host sends its directories without versions. What it relays may be older than any opening.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import stat
+import subprocess
 from contextlib import closing
 from dataclasses import replace
 from random import Random
@@ -220,6 +221,90 @@ def test_an_overtaken_chmod_that_another_host_relays_is_not_undone(world, monkey
     monkeypatch.undo()
     world.converge()
     assert {mode(closed / "report") for closed in world.closed} == {0o644}
+
+
+@pytest.mark.system
+@pytest.mark.root
+@pytest.mark.parametrize("edit", [False, True], ids=["alone", "with an edit"])
+@pytest.mark.parametrize("change", ["chmod", "chgrp", "chown", "setfacl"])
+def test_new_rights_that_a_host_without_the_opening_relays_are_not_undone(world, monkeypatch, change, edit):
+    world.hidden.clear()
+    for disk in world.disks:
+        disk.store.reconfigure(TreeOptions(privileged=True))
+    write(file := world.closed[OPENER] / "report", b"report")
+    file.chmod(0o640)
+    world.scan(OPENER)
+    world.converge()
+    relayed, choose = [], incoming_batches.choose_relevant
+
+    def out_of_order(ctx, batch, *more):
+        choose(ctx, batch, *more)
+        if world.hosts[BEHIND].node.components.incoming_batches.ctx is ctx:
+            batch.relevant = batch.relevant.without({b"closed"})
+        elif batch.closed and b"closed/report" in batch.relevant.paths:
+            relayed.append(batch)
+        else:
+            batch.relevant = batch.relevant.without({b"closed/report"})
+
+    monkeypatch.setattr(incoming_batches, "choose_relevant", out_of_order)
+    file.parent.chmod(0o755)
+    world.scan(OPENER)
+    assert world.run(30 * SECOND, lambda: mode(world.closed[THIRD]) == 0o755)
+    if edit:
+        file.write_bytes(b"second report")
+    argument = {"chmod": ["644"], "chgrp": [str(USER)], "chown": [str(USER)], "setfacl": ["-m", f"u:{USER}:r"]}[change]
+    subprocess.run([change, *argument, file], check=True)
+    wanted = rights(file)
+    world.scan(OPENER)
+    assert world.run(10 * SECOND, lambda: rights(world.closed[BEHIND] / "report") == wanted)
+    world.away(THIRD)
+    world.start(world.hosts[THIRD])
+    assert world.run(120 * SECOND, lambda: bool(relayed))
+    world.run(2 * SECOND)
+    monkeypatch.undo()
+    world.converge()
+    assert {rights(closed / "report") for closed in world.closed} == {wanted}
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("bits", [0o600, 0o640], ids=oct)
+def test_a_joining_host_that_relays_new_rights_does_not_wait_for_their_absent_writer(world, monkeypatch, bits):
+    world.hidden.clear()
+    write(file := world.closed[OPENER] / "report", b"report")
+    file.chmod(bits)
+    world.scan(OPENER)
+    world.converge()
+    write(world.closed[BEHIND] / "news", b"")  # gives the directory a version
+    world.scan(BEHIND)
+    world.converge()
+    choose = incoming_batches.choose_relevant
+
+    def crosswise(ctx, batch, *more):
+        choose(ctx, batch, *more)
+        is_behind = world.hosts[BEHIND].node.components.incoming_batches.ctx is ctx
+        batch.relevant = batch.relevant.without({b"closed" if is_behind else b"closed/report"})
+
+    monkeypatch.setattr(incoming_batches, "choose_relevant", crosswise)
+    file.parent.chmod(0o755)
+    world.scan(OPENER)
+    world.run(SECOND)
+    file.chmod(0o644)
+    world.scan(OPENER)
+    world.run(SECOND)
+    assert (mode(world.closed[THIRD]), mode(world.closed[BEHIND] / "report")) == (0o755, 0o644)
+    world.away(OPENER, BEHIND)
+    monkeypatch.undo()
+    setup = world.disks[BEHIND].setup
+    world.disks[BEHIND].setup = lambda: replace(setup(), join=api.JoinMark.EXPECTED)
+    world.start(world.hosts[BEHIND])
+    assert world.run(30 * SECOND, lambda: mode(world.closed[BEHIND]) == 0o755)
+    world.converge()
+    assert {mode(closed / "report") for closed in world.closed[BEHIND:]} == {0o600}
+
+
+def rights(file):
+    status = file.stat()
+    return status.st_mode, status.st_uid, status.st_gid, tuple(os.listxattr(file))
 
 
 @pytest.mark.system

@@ -153,6 +153,11 @@ def test_a_chgrp_that_a_joining_host_relays_over_a_restricted_file_keeps_its_rig
     single_writer(world, 1048000022)
 
 
+@pytest.mark.deep
+def test_a_chgrp_that_a_joining_host_relays_over_a_shared_file_keeps_its_rights(world: SiteWorld) -> None:
+    single_writer(world, 1049400022)
+
+
 def single_writer(world: SiteWorld, seed: int) -> None:
     rng = Random(seed)
     world.start(origin := world.add_site(LIVE, WEB))

@@ -25,7 +25,6 @@ from l2sync.modtree import (
     lingering,
     merge,
 )
-from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.modtree.generations import writes
 from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
 from l2sync.modtree.opened_directory import (
@@ -38,6 +37,7 @@ from l2sync.modtree.opened_directory import (
     opens,
     owner_only,
     root_only,
+    widens,
 )
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replaced_directory import is_provisional, kept_closed
@@ -191,13 +191,9 @@ def _undoes(plan: MergePlan, mine: Entry, theirs: Entry, admits_its_owner: bool)
         return concurrent or has_beaten(theirs, mine) or not mine.version.dots
     if not mine.version.dots or (admits_its_owner and theirs.uid != mine.uid):  # no dots: a restore has given it up
         return True
-    if theirs.mode & ~mine.mode & NOT_OWNER or _users(theirs) != _users(mine):
+    if widens(mine, theirs):
         return True
     return not mine.same_content(theirs) and (concurrent or plan.view(copy_of(mine).path) is not None)
-
-
-def _users(file: Entry) -> tuple[int, bytes | None]:
-    return file.gid, dict(file.xattrs).get(ACCESS_ACL)
 
 
 def _restrict(plan: MergePlan, target: Entry, restricted: Entry) -> None:

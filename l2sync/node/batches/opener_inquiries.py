@@ -173,14 +173,19 @@ def _doubt_about(ctx: Context, batch: IncomingBatch) -> _Doubt:
     sender = next((state.replica for peer, state in ctx.sharing(shared) if peer.id == batch.peer), 0) if pairs else 0
     for entry in batch.relevant if pairs else ():
         above, mine = openers.keys() & ancestors(entry.path), shared.tree.get(entry.path)
-        overtaken = is_overtaken(mine, entry, (pair for pair in pairs if pair[0].path in above), sender)
+        overtaken = is_overtaken(mine, entry, [pair for pair in pairs if pair[0].path in above], sender)
         if above and (overtaken or is_other_content(mine, entry)) and is_news(mine, entry):
             doubt.files[entry.path] = entry
             doubt.openers.update(*(openers[path] for path in above))
             if above & lost:
                 doubt.unopened.add(entry.path)
-            is_relayed = bool(above & lost) and not entry.found and written.isdisjoint(above & lost)
-            if overtaken or (is_relayed and not any(lineage(sender) in openers[path] for path in above)):
+            is_joining = bool(above & lost) and written.isdisjoint(above & lost)
+            if is_joining and any(lineage(sender) in openers[path] for path in above):
+                # It is asked too, and has the file, but sends no other batch before it has joined. Only the writer can.
+                is_stale = overtaken and bool(sessions_of(ctx, shared, {lineage(entry.dot[0])}))
+            else:
+                is_stale = overtaken or (is_joining and not entry.found)
+            if is_stale:
                 doubt.stale.add(entry.path)
     return doubt
 
