@@ -11,9 +11,9 @@ from .replicas import lineage
 
 
 def is_overtaken(mine: Entry | None, theirs: Entry, above: Sequence[tuple[Entry, Entry]], sender: int) -> bool:
-    """Whether a write that shares a file with more users arrives after its writer's opening, in a batch that lacks it.
+    """Whether a write that may share a file with more users arrives after its writer's opening, which its batch lacks.
 
-    It would be restricted otherwise. An opening doesn't wait for private files, and a relay may get it after the write.
+    That happens because an opening doesn't wait for private files, and a relay may get the write before the opening.
 
     ``above``: each opened directory above it, as its batch has it and as it is here. ``sender``: the current replica id
     of the batch's origin. If that lacks what it wrote under an earlier id, it was rolled back: no newer batch follows.

@@ -17,7 +17,7 @@ from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.node.batches import entry_filter, incoming_batches
 from l2sync.node.batches.orphans import NO_DIRECTORY
-from l2sync.store import TreeOptions
+from l2sync.store import TreeOptions, TreeStore
 from tests.rig.world import SECOND
 
 from . import realdisk
@@ -266,33 +266,42 @@ def test_new_rights_that_a_host_without_the_opening_relays_are_not_undone(world,
     assert {rights(closed / "report") for closed in world.closed} == {wanted}
 
 
-@pytest.mark.system
-@pytest.mark.parametrize("bits", [0o600, 0o640], ids=oct)
-def test_a_joining_host_that_relays_new_rights_does_not_wait_for_their_absent_writer(world, monkeypatch, bits):
+def cross_opening_and_rights(world, monkeypatch, old, new, gid):
+    """The node that is behind gets only a file's new rights, and the third only the opening before them."""
     world.hidden.clear()
+    for disk in world.disks:
+        disk.store.reconfigure(TreeOptions(privileged=True))
     write(file := world.closed[OPENER] / "report", b"report")
-    file.chmod(bits)
+    file.chmod(old)
     world.scan(OPENER)
-    world.converge()
-    write(world.closed[BEHIND] / "news", b"")  # gives the directory a version
-    world.scan(BEHIND)
     world.converge()
     choose = incoming_batches.choose_relevant
 
     def crosswise(ctx, batch, *more):
         choose(ctx, batch, *more)
-        is_behind = world.hosts[BEHIND].node.components.incoming_batches.ctx is ctx
-        batch.relevant = batch.relevant.without({b"closed" if is_behind else b"closed/report"})
+        is_third = world.hosts[THIRD].node.components.incoming_batches.ctx is ctx
+        batch.relevant = batch.relevant.without({b"closed/report" if is_third else b"closed"})
 
     monkeypatch.setattr(incoming_batches, "choose_relevant", crosswise)
     file.parent.chmod(0o755)
     world.scan(OPENER)
     world.run(SECOND)
-    file.chmod(0o644)
+    os.chown(file, -1, gid)
+    file.chmod(new)
     world.scan(OPENER)
     world.run(SECOND)
-    assert (mode(world.closed[THIRD]), mode(world.closed[BEHIND] / "report")) == (0o755, 0o644)
-    world.away(OPENER, BEHIND)
+    assert (mode(world.closed[THIRD]), mode(world.closed[BEHIND] / "report")) == (0o755, new)
+    world.away(OPENER)
+
+
+@pytest.mark.system
+@pytest.mark.root
+@pytest.mark.parametrize("old", [0o600, 0o640], ids=oct)
+def test_a_joining_host_that_relays_new_rights_does_not_wait_for_their_absent_writer(world, monkeypatch, old):
+    write(world.closed[BEHIND] / "news", b"")  # makes it a possible opener
+    world.scan(BEHIND)
+    cross_opening_and_rights(world, monkeypatch, old, 0o644, 0)
+    world.away(BEHIND)
     monkeypatch.undo()
     setup = world.disks[BEHIND].setup
     world.disks[BEHIND].setup = lambda: replace(setup(), join=api.JoinMark.EXPECTED)
@@ -300,6 +309,38 @@ def test_a_joining_host_that_relays_new_rights_does_not_wait_for_their_absent_wr
     assert world.run(30 * SECOND, lambda: mode(world.closed[BEHIND]) == 0o755)
     world.converge()
     assert {mode(closed / "report") for closed in world.closed[BEHIND:]} == {0o600}
+
+
+@pytest.mark.system
+@pytest.mark.root
+def test_a_narrowing_that_a_rolled_back_host_relays_does_not_wait_for_its_absent_writer(world, monkeypatch, tmp_path):
+    cross_opening_and_rights(world, monkeypatch, 0o644, 0o640, USER)
+    host, disk, closed = world.hosts[BEHIND], world.disks[BEHIND], world.closed[BEHIND]
+    state, before = tmp_path / f"{host.name}-state", closed.stat()
+    live, snapshot = (state, disk.root / ".l2sync"), (tmp_path / "saved state", tmp_path / "saved private area")
+
+    def copy_and_start(sources, targets):
+        disk.store.close()
+        for source, target in zip(sources, targets, strict=True):
+            subprocess.run(
+                ["rsync", "-aX", "--delete", "--inplace", "--ignore-times", f"{source}/", target], check=True
+            )
+        disk.store = TreeStore.open("www", disk.root, state, TreeOptions(privileged=True), host.name)
+        world.start(host)
+
+    world.away(BEHIND)
+    copy_and_start(live, snapshot)
+    world.run(10 * SECOND)
+    write(closed / "news", b"")  # makes it a possible opener
+    world.scan(BEHIND)
+    world.run(5 * SECOND)
+    assert (world.closed[THIRD] / "news").exists() and mode(world.closed[THIRD] / "report") == 0o644
+    world.away(BEHIND)
+    (closed / "news").unlink()
+    os.utime(closed, ns=(before.st_atime_ns, before.st_mtime_ns))
+    monkeypatch.undo()
+    copy_and_start(snapshot, live)
+    assert world.run(10 * SECOND, lambda: mode(world.closed[THIRD] / "report") == 0o600)
 
 
 def rights(file):

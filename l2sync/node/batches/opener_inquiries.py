@@ -174,18 +174,18 @@ def _doubt_about(ctx: Context, batch: IncomingBatch) -> _Doubt:
     for entry in batch.relevant if pairs else ():
         above, mine = openers.keys() & ancestors(entry.path), shared.tree.get(entry.path)
         overtaken = is_overtaken(mine, entry, [pair for pair in pairs if pair[0].path in above], sender)
+        # A sender that is a possible opener confirms its own file. If it is joining or was rolled back, it sends no
+        # newer batch, so the file can only wait for a writer that is online.
+        confirms_itself = any(lineage(sender) in openers[path] for path in above)
+        if overtaken and confirms_itself:
+            overtaken = bool(sessions_of(ctx, shared, {lineage(entry.dot[0])}))
         if above and (overtaken or is_other_content(mine, entry)) and is_news(mine, entry):
             doubt.files[entry.path] = entry
             doubt.openers.update(*(openers[path] for path in above))
             if above & lost:
                 doubt.unopened.add(entry.path)
-            is_joining = bool(above & lost) and written.isdisjoint(above & lost)
-            if is_joining and any(lineage(sender) in openers[path] for path in above):
-                # It is asked too, and has the file, but sends no other batch before it has joined. Only the writer can.
-                is_stale = overtaken and bool(sessions_of(ctx, shared, {lineage(entry.dot[0])}))
-            else:
-                is_stale = overtaken or (is_joining and not entry.found)
-            if is_stale:
+            is_relayed = bool(above & lost) and not entry.found and written.isdisjoint(above & lost)
+            if overtaken or (is_relayed and not confirms_itself):
                 doubt.stale.add(entry.path)
     return doubt
 
