@@ -83,6 +83,8 @@ class Preview(msgspec.Struct, frozen=True):
     """Paths here that were deleted or replaced in the cluster, and would move to `.l2sync/aside`."""
     partial_source: bool = False
     """Whether ``compared_with`` has only a part of the tree, so that other hosts may have more."""
+    narrowed: tuple[bytes, ...] = ()
+    """Paths that exist only here, in a directory that the cluster has more open. They would keep its new users out."""
 
 
 def preview(config: Config, tree: TreeSection, invited: bool = False, *, is_added: bool = False) -> Preview:
@@ -136,6 +138,7 @@ def preview(config: Config, tree: TreeSection, invited: bool = False, *, is_adde
         here.lost,
         tuple(found.aside),
         any(host.text for host in there.hosts if host.name == there.source),
+        tuple(found.narrowed),
     )
 
 

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
-from functools import reduce
-from operator import and_
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 ACCESS_ACL = b"system.posix_acl_access"
 DEFAULT_ACL = b"system.posix_acl_default"
@@ -14,19 +12,18 @@ ACLS = (ACCESS_ACL, DEFAULT_ACL)
 USER, GROUP_OBJ, GROUP = 0x02, 0x04, 0x08
 """The tags of a named user, the owning group, and a named group."""
 _USER_OBJ, _MASK, _OTHER = 0x01, 0x10, 0x20
+READ, WRITE, SEARCH = 4, 2, 1
+_NO_ID = 0xFFFFFFFF
+OWNER, OWNING_GROUP, OTHERS = (_USER_OBJ, _NO_ID), (GROUP_OBJ, _NO_ID), (_OTHER, _NO_ID)
+"""The keys that all `Grants` have."""
+_VERSION = struct.pack("<I", 2)
 _HEADER = 4
 _ENTRY = struct.Struct("<HHI")
 
 AclEntry: TypeAlias = tuple[int, int, int]
 """Tag, permissions and id."""
-
-
-class Permissions(NamedTuple):
-    """All that decides a user's access to a file that he doesn't own. ``acl`` is empty if there is none."""
-
-    mode: int
-    gid: int
-    acl: bytes
+Grants: TypeAlias = dict[tuple[int, int], int]
+"""The effective permissions of a mode with its list, by tag and id."""
 
 
 def acl_entries(acl: bytes) -> list[AclEntry]:
@@ -39,11 +36,6 @@ def with_entries(acl: bytes, entries: Iterable[AclEntry]) -> bytes:
     return acl[:_HEADER] + b"".join(_ENTRY.pack(*one) for one in entries) if len(acl) % _ENTRY.size == _HEADER else acl
 
 
-def for_owner_only(acl: bytes) -> bytes:
-    """A list as ``chmod go=`` leaves it."""
-    return with_entries(acl, ((tag, 0 if tag in (_MASK, _OTHER) else bits, id_) for tag, bits, id_ in acl_entries(acl)))
-
-
 def with_mode(acl: bytes, mode: int) -> bytes:
     """A list as ``chmod`` to this mode leaves it."""
     new = {_USER_OBJ: mode >> 6 & 0o7, _MASK: mode >> 3 & 0o7, _OTHER: mode & 0o7}
@@ -53,7 +45,7 @@ def with_mode(acl: bytes, mode: int) -> bytes:
 def effective_entries(mode: int, acl: bytes) -> list[AclEntry]:
     """The entries for named users and for groups, within the mask. As in Linux, an empty mask turns a list off."""
     mask = mode >> 3 & 0o7
-    entries = (acl_entries(acl) if mask else []) or [(GROUP_OBJ, mask, 0)]
+    entries = (acl_entries(acl) if mask else []) or [(GROUP_OBJ, mask, _NO_ID)]
     return [(tag, bits & mask, number) for tag, bits, number in entries if tag in (USER, GROUP_OBJ, GROUP)]
 
 
@@ -73,29 +65,37 @@ def without_mask(narrower: int, mode: int, acl: bytes) -> int:
     return keeping_denials(narrower & ~0o070, mode, acl)
 
 
-def intersection(file: Permissions, limit: Permissions, max_mode: int) -> Permissions:
-    """A file's permissions within a mode, less all that ``limit`` may deny a user, whichever groups he is in."""
-    mode = keeping_denials(file.mode & max_mode, file.mode, file.acl)
-    own, granted = _grants(file._replace(mode=mode)), _grants(limit)
-    to_anybody = reduce(and_, (bits for (tag, _), bits in granted.items() if tag == GROUP), limit.mode & 0o7)
-    # Whom only the limit names counts among the file's others, and a user may be in any of its groups.
-    unnamed = [(tag, bits) for (tag, number), bits in granted.items() if (tag, number) not in own]
-    to_members = reduce(and_, (bits for tag, bits in unnamed if tag == USER), 0o7)
-    mode &= ~0o7 | reduce(and_, (bits for _, bits in unnamed), limit.mode & 0o7)
-
-    def denied(tag: int, number: int) -> int:
-        if tag not in (USER, GROUP_OBJ, GROUP):
-            return 0
-        bits = granted.get((GROUP, file.gid) if tag == GROUP_OBJ else (tag, number), to_anybody)
-        return mode >> 3 & 0o7 & ~(bits if tag == USER else bits & to_members)
-
-    entries = [(tag, bits & ~denied(tag, number), number) for tag, bits, number in acl_entries(file.acl)]
-    if not entries:
-        mode &= ~(denied(GROUP_OBJ, 0) << 3)
-    return Permissions(mode, file.gid, with_mode(with_entries(file.acl, entries), mode))
+def mode_without_acl(mode: int, acl: bytes) -> int:
+    """A mode that gives the owning group no more than the access list does."""
+    group = next((bits for tag, bits, _ in acl_entries(acl) if tag == GROUP_OBJ), 7)
+    return mode & ~((~group & 7) << 3)
 
 
-def _grants(file: Permissions) -> dict[tuple[int, int], int]:
-    """The effective permissions by tag and id. The owning group counts as a named one. The first duplicate wins."""
-    entries = reversed(effective_entries(file.mode, file.acl))
-    return {(GROUP, file.gid) if tag == GROUP_OBJ else (tag, number): bits for tag, bits, number in entries}
+def mode_of(acl: bytes) -> int:
+    """The permission bits that a list implies."""
+    bits = {tag: bits for tag, bits, _ in acl_entries(acl)}
+    return bits.get(_USER_OBJ, 0) << 6 | bits.get(_MASK, bits.get(GROUP_OBJ, 0)) << 3 | bits.get(_OTHER, 0)
+
+
+def grants_of(mode: int, acl: bytes) -> Grants:
+    """What a mode and its list grant. Of duplicate entries, the first counts."""
+    grants = {OWNER: mode >> 6 & 0o7, OWNING_GROUP: 0, OTHERS: mode & 0o7}
+    for tag, bits, number in reversed(effective_entries(mode, acl)):
+        grants[OWNING_GROUP if tag == GROUP_OBJ else (tag, number)] = bits
+    return grants
+
+
+def pack_grants(grants: Grants) -> bytes:
+    """The list for these grants. It has a mask if it names anybody."""
+    entries = dict(grants)
+    if is_extended(grants):
+        mask = 0
+        for key in grants.keys() - {OWNER, OTHERS}:
+            mask |= grants[key]
+        entries[_MASK, _NO_ID] = mask or grants[OTHERS]  # an empty mask would turn denials off
+    return with_entries(_VERSION, ((tag, bits, number) for (tag, number), bits in sorted(entries.items())))
+
+
+def is_extended(grants: Grants) -> bool:
+    """Whether they name a user or a group, so that a mode can't express them."""
+    return any(tag in (USER, GROUP) for tag, _ in grants)

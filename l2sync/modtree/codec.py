@@ -32,7 +32,7 @@ _DOT = struct.Struct(">QQ")
 _ATTRIBUTES = struct.Struct(">2xHIIqI")
 _AFTER_ATTRIBUTES = struct.Struct(">QQQQHHBBBHI")
 _DOT_AT, _PATH_LENGTH, _COUNTS = 40, slice(56, 58), slice(61, CODED_HEAD.size)
-_DOT_COUNT_AT = 62
+DOT_COUNT_AT = 62
 _XATTR = struct.Struct(">HI")
 _LENGTHS = struct.Struct(">32xI")
 """The length in a chunk's record, without the hash."""
@@ -205,7 +205,7 @@ def packed_dot(packed: bytes) -> tuple[int, int]:
 def packed_version(packed: bytes, chunks: bytes) -> Iterator[tuple[int, int]]:
     """The dots in the version of a packed plain entry that has this chunk list."""
     end = len(packed) - (len(chunks) if packed[KIND_AT] else len(BEFORE_NAME) + DELETED_NAME)
-    return _DOT.iter_unpack(packed[end - _DOT.size * packed[_DOT_COUNT_AT] : end])
+    return _DOT.iter_unpack(packed[end - _DOT.size * packed[DOT_COUNT_AT] : end])
 
 
 def packed_attributes(packed: bytes) -> tuple[int, int, int, int]:

@@ -4,8 +4,9 @@ Each new or deleted file gives its directory a new version with a later time. Th
 undoing a concurrent ``chmod``, ``chown`` or ``setfacl``. It is a counter in the version vector, under a reserved
 replica id, so agents that know nothing of it pass it on.
 
-The vector also tells whether an opening has seen a closing (decision 135). A closing is marked under a reserved id that
-follows from its dot, so a rollback repeats no mark. The mark's counter is odd until a user opens the directory.
+The vector also tells whether an opening has seen a closing. A closing is marked under a reserved id that follows from
+its dot, so a rollback repeats no mark. The mark's counter is odd until a user opens the directory. Without these marks,
+agents of 0.3.0 would take each opening for a lost conflict, and restrict the files below it.
 """
 
 from __future__ import annotations
@@ -13,8 +14,9 @@ from __future__ import annotations
 import msgspec
 from blake3 import blake3
 
+from .acl import ACCESS_ACL
 from .entry import Entry, Kind
-from .opened_directory import is_closed, opens
+from .opened_directory import is_closed
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
 
 _GENERATION = (1 << 64) - 1
@@ -25,6 +27,7 @@ _CLOSINGS = range((1 << 64) - (1 << 29), _OPENED)
 """The ids of closings."""
 FILE_IDS = range((1 << 64) - (1 << 30), _CLOSINGS.start)
 """The other reserved ids, for `rights_version`."""
+_GROUP_AND_OTHERS = 0o055
 
 
 def generation(entry: Entry) -> int:
@@ -70,13 +73,23 @@ def with_generation(new: Entry, old: Entry | None, is_partial: bool = False) -> 
             count = max(count, new.dot[1])  # a full vector drops its lowest counters
         version = version.advance(_GENERATION, count)
         is_reopened = old.kind not in (Kind.DIR, Kind.TOMBSTONE) and has_closing(old) and not is_closed(new)
-        is_opened = opens(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new)
+        is_opened = _may_open(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new)
         if (is_reopened or is_opened) and not is_partial:
             ended = ((replica, min(counter + 1, MOST_COUNT)) for replica, counter in _closings(version))
             version = version.join(VersionVector((*ended, (_OPENED, count))))
     if is_closed(new):
         version = _with_closing(version, new.dot)
     return new if version is new.version else msgspec.structs.replace(new, version=version)
+
+
+def _may_open(old: Entry, new: Entry) -> bool:
+    """Whether agents of 0.3.0 take a directory's change for an opening. In doubt they do, unlike `opens`."""
+    if not is_closed(old):
+        return False
+    if new.mode & ~old.mode & _GROUP_AND_OTHERS or new.uid not in (0, old.uid):
+        return True
+    old_users, new_users = ((entry.uid, entry.gid, dict(entry.xattrs).get(ACCESS_ACL)) for entry in (old, new))
+    return bool(new.mode & _GROUP_AND_OTHERS) and new_users != old_users
 
 
 def with_reissued_closings(version: VersionVector, replica: int, final: int, dot: tuple[int, int]) -> VersionVector:

@@ -12,10 +12,9 @@ from blake3 import blake3
 
 from .entry import MOVED, Entry, Kind, owner_xattrs
 from .generations import generation
-from .narrowing import narrowed, narrowed_copy
-from .opened_directory import as_marked
 from .paths import MAX_NAME, TreePath, child_path, name, parent
-from .rights_version import has_former_owner, in_next_owner_generation
+from .rights_merge import narrowed_copy, with_merged_rights
+from .rights_version import has_seen_content, with_merge_mark
 from .version import MOST_COUNT, MOST_DOTS, Order, VersionVector
 
 _RANK = {Kind.DIR: 4, Kind.FILE: 3, Kind.LINK: 2, Kind.TOMBSTONE: 0}
@@ -92,35 +91,32 @@ def resolve(siblings: Iterable[Entry]) -> Resolution:
 
     If a version includes another's dot, it was written to replace that one (dotted version vectors, Preguica et al.
     2012). Then the other neither wins nor leaves a conflict copy, even if a merge has extended its vector meanwhile.
-    A file that belongs to a former owner loses, whatever its `precedence` (decision 158).
+    Nor does a change of rights alone, if another version has replaced its content. Rights merge apart (decision 158).
     """
     versions = sorted(join(frozenset(siblings), frozenset()), key=precedence, reverse=True)
     if not versions:
         raise ValueError("nothing to choose from")
     fresh = [one for one in versions if not any(_seen(one, other) for other in versions)]
-    winner = _first_entitled(fresh) if fresh else _of_replaced(versions)
+    current = [version for version in fresh if not any(_is_outdated(version, other) for other in fresh)] or fresh
+    winner = current[0] if current else _of_replaced(versions)
     copies: dict[TreePath, Entry] = {}
     vector = winner.version
     for loser in versions:
         vector = vector.join(loser.version)
         if loser.deleted and loser is not winner:
             vector = vector.join(VersionVector((_grave(loser.dot),)))
-        if loser is not winner and _worth_keeping(loser, winner) and not any(_seen(loser, v) for v in versions):
+        if loser is not winner and _worth_keeping(loser, winner) and loser in current:
             copy = narrowed_copy(copy_of(loser), loser, winner)
             copies.setdefault(copy.path, copy)
-    if fresh and winner is not fresh[0]:  # the result has to supersede the winner that agents of 0.2.0 choose
-        vector = in_next_owner_generation(vector)
-    winner = _with_kept_dot(narrowed(winner, versions, vector))
+    if fresh and winner is not fresh[0]:  # earlier releases choose that one, so the results need distinct vectors
+        vector = with_merge_mark(vector, winner)
+    winner = _with_kept_dot(with_merged_rights(winner, versions, vector))
     return Resolution(winner, tuple(copies[path] for path in sorted(copies)))
 
 
-def _first_entitled(versions: list[Entry]) -> Entry:
-    """The first version that belongs to no former owner; if all do, the first."""
-    for one in versions:
-        rivals = (other for other in versions if other.uid != one.uid)
-        if not any(has_former_owner(one, other, _buried_more(one, other)) for other in rivals):
-            return one
-    return versions[0]
+def _is_outdated(version: Entry, other: Entry) -> bool:
+    """Whether a version has only changed the rights of content that the other has edited, replaced or deleted."""
+    return has_seen_content(other, version) and not has_seen_content(version, other) and not version.same_state(other)
 
 
 def _with_kept_dot(winner: Entry) -> Entry:
@@ -144,7 +140,7 @@ def _seen(one: Entry, other: Entry) -> bool:
 def has_replaced(mine: Entry, theirs: Entry) -> bool:
     """Whether ours was written over their write, so that a merge needs only their vector, and not their content.
 
-    Their vector must have more, such as the mark of a restriction. A found version may defer to any (decision 72).
+    Their vector must have more, such as the mark of a merge. A found version may defer to any (decision 72).
     """
     return _seen(theirs, mine) and not (_seen(mine, theirs) or mine.found or mine.version.covers(theirs.version))
 
@@ -207,20 +203,14 @@ def _grave(dot: tuple[int, int]) -> tuple[int, int]:
     return int.from_bytes(blake3(b"grave %d" % dot[0]).digest(length=8), "big"), dot[1]
 
 
-def graves(version: VersionVector) -> set[int]:
+def _graves(version: VersionVector) -> set[int]:
     """The ids by which a vector would mark the deletions of its replicas as beaten. No index has them."""
     return {_grave(dot)[0] for dot in version.dots}
 
 
-def has_beaten(entry: Entry, deletion: Entry) -> bool:
-    """Whether a version has won against this deletion in a merge, or was written over one that has."""
-    grave, counter = _grave(deletion.dot)
-    return 0 < counter <= entry.version.counter(grave)
-
-
 def _buried_more(one: Entry, other: Entry) -> bool:
     """Whether a version has beaten a deletion that the other one doesn't include."""
-    return any(one.version.counter(grave) > other.version.counter(grave) for grave in graves(one.version))
+    return any(one.version.counter(grave) > other.version.counter(grave) for grave in _graves(one.version))
 
 
 def merge(mine: Entry | None, theirs: Entry) -> Resolution:
@@ -238,14 +228,12 @@ def copy_of(loser: Entry) -> Entry:
     """Make the conflict copy of a version that has lost.
 
     Its version is a single write by a replica of its own, whose number follows from the losing version. So all nodes
-    make the same copy. If another file has its name, neither replaces the other. The copy of a restricted file is
-    restricted, too, and so supersedes the copy that other nodes have made without knowing of that.
+    make the same copy. If another file has its name, neither replaces the other.
     """
     dot = (int.from_bytes(_label(loser)), 1)
-    copy = msgspec.structs.replace(
+    return msgspec.structs.replace(
         loser, path=conflict_path(loser), version=VersionVector((dot,)), dot=dot, link_group=b""
     )
-    return as_marked(copy, loser)
 
 
 def _label(loser: Entry) -> bytes:

@@ -17,7 +17,6 @@ from l2sync.native.batch_loops import compare_entries, inspect_entries, join_ver
 
 from .codec import KIND_AT, pack_entry, packed_dot
 from .entry import Entry, host_of
-from .opened_directory import mark_of_dot
 from .packed_entries import PackedEntries, unpack_sound
 from .paths import TreePath
 from .tree import ModTree, packed_at
@@ -150,16 +149,7 @@ def compare_with(tree: ModTree, entries: Iterable[Entry]) -> Comparison:
         batch = batch.unpacking()
     if not batch.has_packed:
         return Comparison.of(batch, [None] * len(batch))
-    found = Comparison.of(batch.unpacking_at(set(tree.with_children(batch.paths))), packed_at(tree, batch.paths))
-    if Relation.MERGED in found.relations:
-        pairs = zip(found.entries.items, found.having((Relation.MERGED,)), strict=True)
-        return found.unpacking([merged and isinstance(item, bytes) and _may_be_marked(item) for item, merged in pairs])
-    return found
-
-
-def _may_be_marked(packed: bytes) -> bool:
-    """Whether the write was restricted on some node. A merge may have given it its wide mode back."""
-    return mark_of_dot(packed_dot(packed)).to_bytes(8, "big") in packed
+    return Comparison.of(batch.unpacking_at(set(tree.with_children(batch.paths))), packed_at(tree, batch.paths))
 
 
 def merge_concurrent(mine: Sequence[bytes], theirs: PackedEntries, deferring: Container[TreePath] = ()) -> list[bytes]:

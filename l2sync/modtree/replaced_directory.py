@@ -12,12 +12,12 @@ from blake3 import blake3
 
 from .entry import CONTENT_NAME, Entry, Kind, owner_xattrs
 from .generations import has_closing, is_deliberate, lacks_closing
-from .opened_directory import fingerprint, is_closed, opens
+from .opened_directory import is_closed, opens
 
 _UNKNOWN = 2
-"""The mark's counter while no node has told the directory's rights. No `fingerprint` is even."""
+"""The mark's counter while no node has told the directory's rights. No `_fingerprint` is even."""
 _CURRENT = 1 << 24
-"""Added to the mark's counter for rights that are not outdated. It exceeds each `fingerprint`."""
+"""Added to the mark's counter for rights that are not outdated. It exceeds each `_fingerprint`."""
 
 
 def kept_closed(entry: Entry, directory: Entry | None, was_file: bool = False) -> Entry | None:
@@ -58,13 +58,19 @@ def kept_closed(entry: Entry, directory: Entry | None, was_file: bool = False) -
         uid=directory.uid,
         gid=directory.gid,
         xattrs=directory.attributes,
-        version=entry.version.advance(mark, fingerprint(directory) + (0 if is_outdated else _CURRENT)),
+        version=entry.version.advance(mark, _fingerprint(directory) + (0 if is_outdated else _CURRENT)),
     )
 
 
 def is_provisional(directory: Entry) -> bool:
     """Whether `kept_closed` has made this entry without knowing the directory's rights."""
     return directory.lingers and directory.version.counter(_mark(directory)) == _UNKNOWN
+
+
+def _fingerprint(directory: Entry) -> int:
+    """An odd number below `_CURRENT` for a directory's rights."""
+    rights = directory.mode, directory.uid, directory.gid, directory.xattrs, directory.link_group
+    return int.from_bytes(blake3(msgspec.msgpack.encode(rights)).digest(length=8), "big") % _CURRENT | 1
 
 
 def _mark(entry: Entry) -> int:

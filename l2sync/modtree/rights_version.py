@@ -1,119 +1,188 @@
-"""The version of a file's rights: which changes of mode, owners, ACL and capabilities it includes (decision 158). Pure.
+"""The version of a path's rights: which changes of owner, group, mode, ACLs and capabilities it includes. Pure.
 
-Each change leaves a mark in the file's version vector, under a reserved replica id. So a merge can tell a version that
-has changed the rights from one that only carries old ones along. Agents that know nothing of marks pass them on.
+Each change leaves marks in the path's version vector, under reserved replica ids (decision 158). So a merge can tell a
+version that has changed a right from one that only carries it along. Agents that know nothing of marks pass them on.
 """
 
 from __future__ import annotations
 
-import stat
 from typing import NamedTuple
 
 from blake3 import blake3
 from msgspec.structs import replace
 
-from .acl import ACCESS_ACL
-from .entry import Entry, had_other_acl
-from .generations import FILE_IDS, was_directory_since, writes
-from .opened_directory import FILES
+from .access import Access
+from .acl import ACLS
+from .entry import OWNER_NAMES, Entry, Kind, Observation, had_other_acl
+from .generations import FILE_IDS
+from .permissions import confined, revokes, with_access
 from .replicas import lineage
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
 
 CAPABILITY = b"security.capability"
-_OWNER_GENERATION = FILE_IDS[0]
-"""Its counter is a Lamport clock that advances when the file is taken from an owner other than root."""
-_CHANGES, _NARROWINGS = FILE_IDS[1::2], FILE_IDS[2::2]
-"""The marks of users' writes, and those of merges."""
-_GROUP_EDITS = stat.S_IRGRP | stat.S_IWGRP
+_CHANGES, _MERGES = FILE_IDS[1::2], FILE_IDS[2::2]
+"""The marks of users' writes, and those of merges. Agents of 0.3.0 tell only these two kinds apart."""
+_OWNER, _GROUP = _CHANGES[:2]
+"""Their counters are Lamport clocks, which a ``chown`` and a ``chgrp`` advance."""
+_GRANTS, _REVOCATIONS, _REPLACEMENTS = _CHANGES[2 : 1 << 15], _CHANGES[1 << 15 : 1 << 16], _CHANGES[1 << 16 :]
+"""Each replica has one id in each. Nearly all marks of 0.3.0 count as replacements."""
+_CONFINEMENTS = _REVOCATIONS[0]
 _MAX_DOTS_BY_REPLICA = 16
-"""A longer vector gets one mark for each lineage, not for each replica id. Else a busy file would fill it."""
+"""A longer vector gets marks for each lineage, not for each replica id. Else a busy file would fill it."""
 
 
-class Marks(NamedTuple):
-    """Whether there is a mark of a user's ``change``, and one of a merge's ``narrowing``."""
-
-    change: bool
-    narrowing: bool
+class ChangedInPlace(Observation, frozen=True):
+    """An observation of other rights on the inode that the index has. Only root and the owner can cause one."""
 
 
-def rights(file: Entry) -> tuple[object, ...]:
-    """Mode, owner, group, ACL and capabilities."""
-    return file.mode, file.uid, file.gid, *(one for one in file.xattrs if one[0] in (ACCESS_ACL, CAPABILITY))
+class Changes(NamedTuple):
+    """The kinds of change that one version includes, and another lacks."""
+
+    owner: bool
+    group: bool
+    grant: bool
+    """Mode, ACLs or capabilities were changed, and nobody lost by it."""
+    revocation: bool
+    """They were changed otherwise."""
+    replacement: bool
+    """Another inode with other rights took the path. Whoever may write to the directory can do that."""
 
 
-def with_rights_version(new: Entry, old: Entry | None) -> Entry:
-    """A write over ``old``, with a mark if it gives a file other rights."""
-    if old is None or new.kind not in FILES or new.found:
+def rights(entry: Observation) -> tuple[Access, bytes | None]:
+    """Mode, owner, group and ACLs; and capabilities."""
+    return Access.of(entry), dict(entry.xattrs).get(CAPABILITY)
+
+
+def differs_only_in_rights(old: Entry, new: Entry) -> bool:
+    """Whether two versions have the same content, time, hard links and other extended attributes."""
+    of_rights = (*ACLS, CAPABILITY, OWNER_NAMES)
+    before, after = ([pair for pair in entry.attributes if pair[0] not in of_rights] for entry in (old, new))
+    return old.same_content(new) and (old.mtime_ns, old.link_group, before) == (new.mtime_ns, new.link_group, after)
+
+
+def with_rights_version(new: Entry, old: Entry | None, in_place: bool = False) -> Entry:
+    """A write over ``old``, with marks if it has other rights. ``in_place``: see `ChangedInPlace`."""
+    if old is None or new.deleted or new.found or _has_rights_of(new, old):
         return new
+    # A directory is known by its path.
+    if old.kind is not new.kind or not (in_place or new.kind is Kind.DIR):
+        return replace(new, version=_with_mark(new.version, _REPLACEMENTS, new.dot))
+    version = _with_new_owners(new.version, old, new)
+    (before, old_capability), (after, capability) = rights(old), rights(new)
+    if revokes(before, after) or old_capability not in (None, capability):
+        version = _with_mark(version, _REVOCATIONS, new.dot)
+    elif (before._replace(uid=new.uid, gid=new.gid), old_capability) != (after, capability):
+        version = _with_mark(version, _GRANTS, new.dot)
+    if new.kind is not Kind.DIR and differs_only_in_rights(old, new):
+        version = _with_content_dots(version, new.dot, _content_dots(old) or [old.dot])
+    return replace(new, version=version)
+
+
+def _has_rights_of(new: Entry, old: Entry) -> bool:
     if old.deleted:
-        is_same = (new.mode, new.uid, new.gid) == (old.mode, old.uid, old.gid) and not had_other_acl(old, new)
-    else:
-        is_same = rights(new) == rights(old)
-    if is_same:
-        return new
-    version = _with_change(new.version, new.dot)
-    return replace(new, version=in_next_owner_generation(version) if _takes_from_owner(new, old) else version)
+        return (new.mode, new.uid, new.gid) == (old.mode, old.uid, old.gid) and not had_other_acl(old, new)
+    return rights(new) == rights(old)
 
 
-def _takes_from_owner(new: Entry, old: Entry) -> bool:
-    """Whether a user other than root loses the file, and not just because another saves a shared one by rename."""
-    is_shared = new.mode & stat.S_IROTH or (new.gid == old.gid and new.mode & _GROUP_EDITS == _GROUP_EDITS)
-    return old.uid not in (0, new.uid) and (new.uid == 0 or not is_shared or new.same_content(old))
+def _with_new_owners(version: VersionVector, old: Entry, new: Entry) -> VersionVector:
+    version = _incremented(version, _OWNER) if new.uid != old.uid else version
+    return _incremented(version, _GROUP) if new.gid != old.gid else version
 
 
-def with_reissued_change(version: VersionVector, replica: int, final: int, dot: tuple[int, int]) -> VersionVector:
-    """A vector in which ``dot`` has made the changes that a replica made after its write number ``final``."""
-    mark = _mark(replica)
-    return _with_change(version.cut(mark, final), dot) if version.counter(mark) > final else version
+def as_confined(entry: Entry, directory: Entry) -> Entry:
+    """The same write, `confined` by a directory. It supersedes ``entry``, and all nodes derive the same."""
+    narrower = with_access(entry, confined(Access.of(entry), Access.of(directory)), directory)
+    if rights(narrower) == rights(entry):
+        return entry
+    return replace(narrower, version=_incremented(_with_new_owners(entry.version, entry, narrower), _CONFINEMENTS))
 
 
-def with_narrowing(version: VersionVector, file: Entry) -> VersionVector:
-    """A vector with the mark of a merge that has given a file its rights. All nodes derive the same."""
-    return _incremented(version, _mark(rights(file), _NARROWINGS))
+def was_confined(new: Entry, old: Entry | None) -> bool:
+    """Whether a version includes an `as_confined` that the old one lacks."""
+    return new.version.counter(_CONFINEMENTS) > (0 if old is None else old.version.counter(_CONFINEMENTS))
 
 
-def has_narrowing(version: VersionVector) -> bool:
-    """Whether a vector has the mark of any merge's narrowing."""
-    return any(replica in _NARROWINGS for replica, _ in version.dots)
+def with_reissued_marks(reissued: Entry, entry: Entry, replica: int, final: int, dot: tuple[int, int]) -> Entry:
+    """``reissued``, in which ``dot`` has made the changes of ``entry`` by a replica's writes after number ``final``."""
+    version = reissued.version.cut(_rights_only_id(replica), final).cut(_content_id(replica), final)
+    for ids in (_GRANTS, _REVOCATIONS, _REPLACEMENTS):
+        if version.counter(mark := _mark(replica, ids)) > final:
+            version = _with_mark(version.cut(mark, final), ids, dot)
+    if reissued.dot == dot:
+        version = _with_content_dots(version, dot, _content_dots(entry))
+    return replace(reissued, version=version)
 
 
-def in_next_owner_generation(version: VersionVector) -> VersionVector:
-    return _incremented(version, _OWNER_GENERATION)
+def with_merge_mark(version: VersionVector, result: Entry) -> VersionVector:
+    """A vector with the mark of a merge that has this result. All nodes derive the same."""
+    access, capability = rights(result)
+    return _incremented(version, _mark((*access, capability), _MERGES))
 
 
-def unseen_marks(file: Entry, other: Entry) -> Marks:
-    """The marks that a version has, and the other lacks."""
-    unseen = [replica for replica, count in file.version.dots if count > other.version.counter(replica)]
-    return Marks(any(one in _CHANGES for one in unseen), any(one in _NARROWINGS for one in unseen))
+def has_merge_mark(version: VersionVector, unseen_by: VersionVector | None = None) -> bool:
+    """Whether a vector has the mark of any merge; if another vector is given, of one that it lacks."""
+    seen = unseen_by or VersionVector()
+    return any(replica in _MERGES and count > seen.counter(replica) for replica, count in version.dots)
 
 
-def has_former_owner(file: Entry, other: Entry, has_beaten_deletion: bool) -> bool:
-    """Whether a version belongs to a user from whom the other has taken the file.
-
-    ``has_beaten_deletion``: it has, and the other hasn't. Its generation may then be that deletion's.
-    """
-    own, others = (one.version.counter(_OWNER_GENERATION) for one in (file, other))
-    is_later = others > own or (has_beaten_deletion and others == own > 0)
-    return is_later and file.uid not in (0, other.uid) and not other.deleted and is_rival(other, file)
+def unseen_changes(entry: Entry, other: Entry) -> Changes:
+    """The changes that a version includes, and the other lacks."""
+    unseen = [replica for replica, count in entry.version.dots if count > other.version.counter(replica)]
+    kinds = (any(replica in ids for replica in unseen) for ids in (_GRANTS, _REVOCATIONS, _REPLACEMENTS))
+    return Changes(_OWNER in unseen, _GROUP in unseen, *kinds)
 
 
-def is_rival(other: Entry, file: Entry) -> bool:
-    """Whether ``other`` is a member's version of the same file, or its tombstone: they have a replica in common."""
-    is_same_kind = not was_directory_since(other, file) if other.deleted else other.kind is file.kind
-    if not is_same_kind or file.kind not in FILES or other.found:
-        return False
-    return any(file.version.counter(replica) for replica, _ in writes(other.version))
+def is_changed_in_place(old: Entry, new: Entry) -> bool:
+    """Whether marks show that a later version's other rights were set on the inode, by root or its owner."""
+    changes = unseen_changes(new, old)
+    return any(changes) and not changes.replacement and (changes.owner or new.uid == old.uid)
 
 
-def _with_change(version: VersionVector, dot: tuple[int, int]) -> VersionVector:
+def has_seen_content(entry: Entry, other: Entry) -> bool:
+    """Whether ``other`` has only changed rights, and ``entry`` includes the write that made its content."""
+    dots = _content_dots(other)
+    return bool(dots) and all(entry.version.counter(replica) >= count for replica, count in dots)
+
+
+def _content_dots(entry: Entry) -> list[tuple[int, int]]:
+    """If a write has only changed rights: the dot of its content, and those of former contents. Else none."""
+    version, (replica, number) = entry.version, entry.dot
+    # A full vector drops dots, and may have dropped the one that matters.
+    if len(version.dots) >= MOST_DOTS // 2 or version.counter(_rights_only_id(replica)) != number:
+        return []
+    counts = ((writer, version.counter(_content_id(writer))) for writer, _ in version.dots)
+    return [(writer, count) for writer, count in counts if count]
+
+
+def _with_content_dots(version: VersionVector, dot: tuple[int, int], dots: list[tuple[int, int]]) -> VersionVector:
+    """A vector whose `_content_dots` are these. They are left out unless it includes all, as after a reissue."""
+    is_included = all(0 < count <= version.counter(replica) for replica, count in dots)
+    if not dots or not is_included or len(version.dots) >= MOST_DOTS // 2:
+        return version
+    marks = [(_content_id(replica), count) for replica, count in dots]
+    return version.join(VersionVector((*marks, (_rights_only_id(dot[0]), dot[1]))))
+
+
+def _rights_only_id(replica: int) -> int:
+    """Its counter is the number of the replica's last write that changed nothing but rights."""
+    return int.from_bytes(blake3(b"rights only %d" % replica).digest(length=8))
+
+
+def _content_id(replica: int) -> int:
+    """Its counter is the number of the replica's last write whose content such a write has kept."""
+    return int.from_bytes(blake3(b"content %d" % replica).digest(length=8))
+
+
+def _with_mark(version: VersionVector, ids: range, dot: tuple[int, int]) -> VersionVector:
     replica, number = dot
     # A host that was rolled back repeats its numbers, but not its replica ids.
-    mark = _mark(replica if len(version.dots) <= _MAX_DOTS_BY_REPLICA else lineage(replica))
+    mark = _mark(replica if len(version.dots) <= _MAX_DOTS_BY_REPLICA else lineage(replica), ids)
     return _incremented(version, mark).advance(mark, number)
 
 
-def _mark(name: object, ids: range = _CHANGES) -> int:
-    return ids[int.from_bytes(blake3(b"rights %a" % (name,)).digest(length=8)) % len(ids)]
+def _mark(name: object, ids: range) -> int:
+    """One of the ids, but for the first."""
+    return ids[1 + int.from_bytes(blake3(b"rights %a" % (name,)).digest(length=8)) % (len(ids) - 1)]
 
 
 def _incremented(version: VersionVector, replica: int) -> VersionVector:

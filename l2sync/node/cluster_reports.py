@@ -36,8 +36,6 @@ class ClusterReports(Component):
 
     def cluster_reported(self, event: Event, now: int) -> None:
         """Log the event, or have its result saved."""
-        if isinstance(event, PeerOnline):
-            self.ctx.departed &= self.ctx.absent()
         match event:
             case RegistryChanged():
                 self.ctx.emit(RememberIds(self.ctx.cluster.remember()))
@@ -46,7 +44,6 @@ class ClusterReports(Component):
                 if text:
                     self.ctx.notify("ban", "warning", reason=text)
             case Departed(name, by):
-                self.ctx.departed = (self.ctx.departed | {name}) & self.ctx.absent()
                 self.ctx.emit(ForgetNode(name, by))
             case Refused(text):
                 self.refused = text

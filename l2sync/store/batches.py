@@ -14,11 +14,11 @@ from l2sync.modtree import ROOT, Chunk, Entry, Target, TreePath
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 
 from .commit.applier import Applier
+from .commit.confinements import Confinements
 from .commit.outcomes import CommitResult
 from .commit.outdated_files import OutdatedFiles
 from .commit.unclosed_directories import UnclosedDirectories
 from .commit.unplaced_files import UnplacedFiles
-from .commit.unsynced_entries import Restrictions
 from .commit.waiting_paths import WaitingPaths
 from .fs.open_directories import Directories
 from .fs.stat import signed_size
@@ -29,6 +29,7 @@ from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
 from .index.index import Index
 from .index.journal import Noted
+from .index.restricted_files import RestrictedFiles
 from .recovery.interrupted_commits import InterruptedCommits
 from .root.mounts import clean
 from .root.privileges import Privileges
@@ -77,7 +78,8 @@ class Batches:
         self.reservations = Reservations(guard.root, index, self._staged, self._reusable_staging, versions)
         self.unclosed = UnclosedDirectories(index)
         self.unplaced = UnplacedFiles(index)
-        self.restrictions = Restrictions()
+        self.confinements = Confinements()
+        self.restricted = RestrictedFiles(index)
         self._outdated = BoundedDict[int, OutdatedFiles](_MAX_SESSIONS)
         """By the origin's session. In its next one, the origin may have lost a version in a rollback."""
         self.waiting = WaitingPaths(index)
@@ -198,7 +200,7 @@ class Batches:
                     freeing,
                     scans,
                     unplaced,
-                    self.restrictions,
+                    self.confinements,
                 )
                 try:
                     result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
@@ -229,6 +231,8 @@ class Batches:
             one.forget(result.applied)
         self._note_unapplied(key, entries, changed.union(result.failed))
         result.failed.update(refused)
+        self.confinements.note_applied(targets.exceptions, result.applied)
+        self.restricted.note(records.entries)
         self._scans.committed(records, applier.known)
         self.arrivals.unconfirmed -= set(records.signed_paths())
         with suppress(Paused):  # the next operation raises it

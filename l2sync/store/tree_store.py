@@ -245,6 +245,7 @@ class TreeStore:
                 self._versions.evictions.save()
                 self.index.undo_log.trim(self.options.keep_versions_ns // 1_000_000)
                 self._restore_extras(beneath)
+                self._batches.restricted.check()
                 if self.open_files.writers.recheck(beneath, MARKER):
                     with self._access.trusted():
                         pass  # entering the tree probes its file systems
@@ -407,7 +408,8 @@ class TreeStore:
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the tree as a whole. Any thread."""
         notes = self.notes + self.options.warnings + self._access.notes + self._access.mounted.warnings
-        return notes + self.ignore_rules.warnings + self._databases.warnings + self._batches.restrictions.warnings
+        rights = self._batches.confinements.warnings + self._batches.restricted.warnings
+        return notes + self.ignore_rules.warnings + self._databases.warnings + rights
 
     @property
     def room(self) -> tuple[int, int]:

@@ -229,9 +229,7 @@ class ControlService:
             remedy = "name the others with l2sync config set cluster.expect NODE..."
             raise Refusal("failed", f"{node} is in `expect` in the configuration: {remedy}")
         missed = [one.name for one in self.status().attendance.away]
-        ctx = self.driver.node.ctx
-        # Symbolic links wait for any node that was ever met, also if it is no longer missed (decision 135).
-        if node not in missed and node not in ctx.awaited & ctx.may_return():
+        if node not in missed:
             raise Refusal("failed", f"{node} is not away; nodes that are away: {', '.join(missed) or 'none'}")
         await self.driver.ask(lambda number: api.DismissRequest(number, node))
 

@@ -26,11 +26,11 @@ from l2sync.modtree import (
     only_time,
     parent,
 )
+from l2sync.modtree.access import OPEN, Access
 from l2sync.modtree.opened_directory import admits_others, is_closed, opens
 from l2sync.modtree.repeats import write_order
 from l2sync.schema.history import Action
-from l2sync.store.fs.access import Access
-from l2sync.store.history.exposure import OPEN, opened_level
+from l2sync.store.history.exposure import opened_level
 from l2sync.store.index.undo_log import UNKNOWN, existed
 from l2sync.store.staging.checked_directories import directory_name
 

@@ -113,8 +113,8 @@ _SAYINGS = {
     "node_departed": "{node} is no longer expected, as ordered on {by}",
     "tree_joined": "{tree}: has joined the cluster",
     "join_given_up": "{tree}: no longer waits for the cluster, as approved",
-    "files_restricted": "{tree}: {count} files, such as {path}, are restricted to their owners, or to root: their "
-    "directory was opened on a host that lacked them or could not read them; chmod or chown them if that is wrong",
+    "files_restricted": "{tree}: another host has opened a directory, and could not know {count} entries in it, "
+    "such as {path}; they keep out the users whom the directory kept out; to share them, run chmod",
     "found_obsolete": "{tree}: {count} entries here were deleted or replaced in the cluster; they go to .l2sync/aside",
     "probation": "{tree}: {reason}; files that only this node has may wait for a decision",
     "probation_over": "{tree}: no files wait for a decision any more: {reason}",

@@ -91,6 +91,9 @@ def preview_lines(found: Preview, most: int | None = _FEW) -> Iterator[str]:
         yield from _kind(
             "  of these, deleted there", found.deleted_there, "are newer, and will be restored there", most
         )
+    if found.narrowed:
+        fate = "will keep out the users whom their directory keeps out here, but not there"
+        yield from _kind("  of these, narrowed", found.narrowed, fate, most)
     if found.set_aside:
         yield from _kind("deleted or replaced there", found.set_aside, "will move to .l2sync/aside on this host", most)
     yield from _kind("only there", found.only_there, comes, most)
@@ -190,7 +193,7 @@ def _notes(found: Preview) -> Iterator[str]:
 def preview_data(found: Preview) -> dict[str, object]:
     """A preview for JSON."""
     data = {name: getattr(found, name) for name in found.__struct_fields__ if name != "tree"}
-    for name in ("only_here", "only_there", "deleted_there", "going", "set_aside"):
+    for name in ("only_here", "only_there", "deleted_there", "going", "set_aside", "narrowed"):
         data[name] = [display_path(path) for path in data[name]]
     data["differing"] = [msgspec.structs.asdict(one) | {"path": display_path(one.path)} for one in found.differing]
     data["not_looked_at"] = {display_path(path): why for path, why in found.not_looked_at.items()}

@@ -103,10 +103,6 @@ class Context:
     """The time (ns) of the last `handle_timer`. Deadlines count from here, so asking for them does not move them."""
     features: Feature = ALL_FEATURES
     """The features that this node announces. Tests set fewer before the start, to stand for an older agent."""
-    departed: set[str] = field(default_factory=set)
-    """The known nodes that a user has had forgotten, and that have not been online since. It is not saved."""
-    awaited: set[str] = field(default_factory=set)
-    """The nodes for which a symbolic link has waited here since the start (decision 135)."""
     _acquainted: bool = False
     by_tag: dict[int, SharedTree] = field(default_factory=dict)
 
@@ -198,10 +194,6 @@ class Context:
     def absent(self) -> set[str]:
         """The nodes that this one has met, and that are not online."""
         return self.cluster.cluster_state.registry.keys() - {self.name, *(peer.name for peer in self.online())}
-
-    def may_return(self) -> set[str]:
-        """The `absent` nodes that are neither `departed` nor banned."""
-        return {name for name in self.absent() - self.departed if not self.cluster.cluster_state.bans.banned(name)}
 
     def trees_of(self, peer: Peer) -> Iterator[tuple[SharedTree, TreeState]]:
         """The trees of this node that a peer has announced, each with its state there."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, MutableMapping
-from functools import cache, partial
+from collections.abc import Iterable, MutableMapping, Sequence
+from functools import cache
 
 from l2sync.base.display_path import display_path
 from l2sync.base.wakeups import Wake
@@ -18,9 +18,10 @@ from l2sync.node.base.context import Context
 from l2sync.node.safety.local_undo import make_way
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import keep_closed, protect_survivors, relied_on, report_restricted
+from .closed_ancestors import keep_closed, relied_on
 from .commit_queue import CommitQueue
 from .commit_stages import CommitStages
+from .confinement import confine
 from .entry_filter import adopt_standing, without_held_paths
 from .group_commit import absorb, group_of
 from .incoming_batch import IncomingBatch
@@ -29,7 +30,7 @@ from .merge_plan import is_news, make_plan
 from .obsolete_entries import merge_rule, set_obsolete_aside, without_early_old_names
 from .opening_gate import OpeningGate
 from .orphans import release_orphans, without_orphans
-from .partial_peers import blind_replacements, without_unverifiable_openings
+from .partial_peers import blind_replacements, without_relayed_openings
 from .pointer_filter import CATCHING_UP, without_dangling_links, without_early_pointers
 from .probe import digest_in_pieces
 from .receive_budget import ReceiveBudget
@@ -53,7 +54,7 @@ class BatchCommits:
     ) -> None:
         self.ctx = context
         self.commit_queue = CommitQueue(batches)
-        self.opening_gate = OpeningGate(context, self._next_commit)
+        self.opening_gate = OpeningGate(context)
         self._batches = batches
         self._staging = staging
         self._receive_budget = receive_budget
@@ -101,9 +102,7 @@ class BatchCommits:
     def _next_commit(self, shared: SharedTree, now: int) -> None:
         if shared.paused is not None:
             self._paused.add(shared.name)
-        inquiries = self.opening_gate.inquiries
-        is_held = partial(inquiries.holds, now=now)
-        while shared.paused is None and (batch := self.commit_queue.first(shared, is_held)) is not None:
+        while shared.paused is None and (batch := self.commit_queue.first(shared)) is not None:
             if batch.committing:
                 return
             self._form_group(batch)
@@ -112,12 +111,11 @@ class BatchCommits:
             compared = compare_with(shared.tree, batch.relevant.without(batch.failed)).without_stale()
             changes = shared.tree.changes
             news = compared.entries.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
-            news = without_unverifiable_openings(self.ctx, batch, news, now)  # the tree may have changed since
-            entries, unconfirmed = inquiries.admit(batch, news, now)
+            entries: Sequence[Entry] = without_relayed_openings(self.ctx, batch, news)
             release_orphans(shared, entries, withheld := self.opening_gate.withheld(shared), now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
             entries = without_held_paths(batch, without_dangling_links(batch, entries, withheld))
-            entries = self.opening_gate.admit(batch, without_early_old_names(batch, entries), now)
+            entries, unknown = self.opening_gate.admit(batch, without_early_old_names(batch, entries), now)
             if withheld:  # this batch may have ended the check
                 release_orphans(shared, entries, (), now)
             rule = merge_rule(shared, self.ctx.day(now))
@@ -128,8 +126,7 @@ class BatchCommits:
             plan = make_plan(shared.tree, entries, shared.receives_only, rule, compared if is_current else None)
             batch.put_off.update(dict.fromkeys(sorted(plan.postponed), CATCHING_UP))  # so that the origin's flush waits
             keep_closed(plan, batch.closed)
-            protect_survivors(plan, entries, batch.closed, unconfirmed)
-            report_restricted(self.ctx, shared, plan)
+            confine(self.ctx, shared, plan, unknown)
             if shared.stale_rejoin is not None:
                 shared.stale_rejoin.made.update(*plan.conflict_copies.values())
             batch.advance(CommitState.COMMITTING)
@@ -149,9 +146,8 @@ class BatchCommits:
 
     def _form_group(self, batch: IncomingBatch) -> None:
         """Let a batch take over the small ones that wait behind it."""
-        inquiries = self.opening_gate.inquiries
         group = group_of(batch, self.commit_queue.ready(batch.shared))
-        if not group or any(map(inquiries.has_doubt, (batch, *group))):
+        if not group:
             return
         self._staging.count(-sum(len(data) for _, data in batch.unstored))
         absorb(batch, group)
@@ -177,7 +173,6 @@ class BatchCommits:
             shared.peers_in_sync &= set() if batch is None else {batch.peer}
         if batch is not None and batch.rounds is not None:
             shared.offer(filter(batch.rounds.gave_way.__contains__, PackedEntries.of(event.applied).paths), now)
-            self.opening_gate.committed(batch, batch.rounds.doing, now)
             if batch.maybe_missed:
                 shared.unsent.pointers.relay(event.applied)
             if batch.rounds.conflict_copies:
@@ -317,7 +312,6 @@ class BatchCommits:
         batch.advance(end)
         self._batches.pop(batch.key, None)
         self._unreported.pop(batch.key, None)
-        self.opening_gate.inquiries.forget(batch.key)
         self._receive_budget.forget(batch.key)
         self.commit_queue.remove(batch.shared.name, batch.key, self.ctx.now)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind
@@ -44,11 +44,11 @@ class CommitQueue:
             queue.remove(key)
             self._advanced_at[tree] = now
 
-    def first(self, shared: SharedTree, is_held: Callable[[IncomingBatch], bool]) -> IncomingBatch | None:
-        """The batch that is being committed, or the next that can be and is not held."""
+    def first(self, shared: SharedTree) -> IncomingBatch | None:
+        """The batch that is being committed, or the next that can be."""
         waiting = self._waiting(shared)
         under_way = next((batch for batch in waiting if batch.committing), None)
-        return under_way or next((batch for batch in waiting if self._may_commit(batch) and not is_held(batch)), None)
+        return under_way or next(filter(self._may_commit, waiting), None)
 
     def ready(self, shared: SharedTree) -> list[IncomingBatch]:
         """The batches that wait for nothing but their turn."""

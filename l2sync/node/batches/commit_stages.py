@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import cache
 
 from l2sync.modtree import Kind, Target, TreePath, ancestors
-from l2sync.modtree.opened_directory import opens, relies_on
+from l2sync.modtree.opened_directory import opens, relies_on, shows, takes_away
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries, PackedTargets
 from l2sync.node.api import Committed
@@ -51,7 +51,7 @@ class CommitStages:
         if plan.files and (plan.conflict_copies or any(opens(one.entry, one.expected) for one in targets)):
             plan.unpack()
             targets = plan.as_targets()
-        closing = _closed_first(plan, targets)
+        closing = _closed_first(targets)
         if not (plan.conflict_copies or closing):
             return cls([targets], {}, plan.gave_way, files=plan.files, expected=plan.expected)
         by_path = {target.entry.path: target for target in targets}
@@ -115,17 +115,20 @@ class CommitStages:
         self.failed.update(event.failed)
 
 
-def _closed_first(plan: MergePlan, targets: list[Target]) -> set[TreePath]:
+def _closed_first(targets: list[Target]) -> set[TreePath]:
     """The directories that other targets rely on, and that a commit closes only at its end, if at all.
 
     A commit narrows a mode at once. But owner, group and ACL change last, and if that fails, the old mode comes back.
-    One that also opens existing content is not among them: it can't go first, so `OpeningGate` withholds the others.
+    One that also opens what other targets take away is not among them: `OpeningGate` withholds its new content.
     """
     directories = (one for one in targets if one.entry.kind is Kind.DIR and opens(one.entry, one.expected))
     closing = {one.entry.path: one.entry for one in directories if not _only_narrows(one)}
-    for path in [path for path, entry in closing.items() if opens(plan.standing(path), entry)]:
-        if any(plan.tree.undeleted_children(path)):
-            del closing[path]
+    former = {one.entry.path: one.expected for one in targets if one.entry.path in closing and one.expected}
+    for new, old in ((target.entry, target.expected) for target in targets if closing):
+        if old is not None and not old.deleted and takes_away(old, new):
+            for path in closing.keys() & ancestors(new.path):
+                if shows(former[path], closing[path], old):
+                    del closing[path]
     others = (one for one in targets if not opens(one.entry, one.expected)) if closing else ()
     below = ((one, top) for one in others for top in ancestors(one.entry.path) if top in closing)
     return {top for one, top in below if relies_on(closing[top], one.expected, one.entry)}

@@ -19,7 +19,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
 from .orphans import release_orphans
-from .partial_peers import without_relayed_pointers, without_unverifiable_openings
+from .partial_peers import without_relayed_pointers
 from .pointer_filter import CATCHING_UP, without_early_pointers
 from .probe import digest_in_pieces
 
@@ -53,7 +53,7 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[Tree
         news = news.without({entry.path for entry in batch.standing})
     if shared.sends_only:
         _decline(shared, news := news.unpacking(), now)
-    news = without_unverifiable_openings(ctx, batch, without_relayed_pointers(ctx, batch, news), now)
+    news = without_relayed_pointers(ctx, batch, news)
     release_orphans(shared, news, withheld, now)
     held = [entry.path for entry in news.exceptions if _held_back(shared, entry, now)]
     batch.put_off |= {path: shared.path_failures.failing[path].reason for path in held}
@@ -80,7 +80,7 @@ def without_held_paths(batch: IncomingBatch, entries: Sequence[Entry]) -> Sequen
 
     To merge an entry, the held change gets a version. If that opens a directory, it shows the files whose deletions are
     held. A file in a closed directory's place does so, too: it lingers as a directory with its own permissions. Only
-    an entry that keeps somebody out goes on. And a restriction of a deleted file is no edit. A file that waits for
+    an entry that keeps somebody out goes on. And other rights of a deleted file are no edit. A file that waits for
     its directory's closing must neither reach other nodes before that, nor come under the directory's other rights.
     """
     shared, known, get = batch.shared, batch.shared.local_only.known, batch.shared.tree.get
@@ -96,8 +96,8 @@ def without_held_paths(batch: IncomingBatch, entries: Sequence[Entry]) -> Sequen
         if (standing := known.get(entry.path)) and (old := as_peers_have_it(get(entry.path))):
             is_opened = (opens(old, standing.seen) or entry.path in displaced) and not opens(entry, old)
             latest = merge(old, entry).winner if has_replaced(old, entry) else entry
-            is_restricted = entry.kind in FILES and latest.dot == old.dot and not old.same_state(latest)
-            if is_opened or (is_restricted and standing.kind is Kind.TOMBSTONE):
+            is_same_write = entry.kind in FILES and latest.dot == old.dot and not old.same_state(latest)
+            if is_opened or (is_same_write and standing.kind is Kind.TOMBSTONE):
                 batch.put_off[entry.path] = CATCHING_UP
         replaces = entry.path in private or (entry.kind is not Kind.DIR and entry.path in holding)
         above = () if entry.deleted else ancestors(entry.path)

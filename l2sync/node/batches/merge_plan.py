@@ -74,7 +74,7 @@ class MergePlan:
     conflict_copies: dict[TreePath, set[TreePath]] = field(default_factory=dict)
     """For each path, the conflict copies of what its target replaces, or of a version that loses to it."""
     gave_way: set[TreePath] = field(default_factory=set)
-    """Targets that other nodes may not know: files that gave way to a directory, their copies, and restricted files."""
+    """Targets that other nodes may not know: files that gave way to a directory, their copies, and kept rights."""
     files: PackedEntries = NO_ENTRIES
     """Packed files in living directories, and packed deletions. They depend on no target, and are not ``targets``."""
     expected: Sequence[bytes | None] = ()

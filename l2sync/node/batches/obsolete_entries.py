@@ -8,10 +8,10 @@ from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
 from l2sync.modtree.entry import host_of
 from l2sync.modtree.generations import writes
-from l2sync.modtree.opened_directory import mark_of, root_mark_of
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, merge_concurrent
 from l2sync.modtree.renames import likeness
+from l2sync.modtree.restriction_marks import restriction_marks
 from l2sync.modtree.tree import packed_at
 from l2sync.native.batch_loops import highest_counters, inspect_entries
 from l2sync.node.api import SetAside
@@ -147,4 +147,4 @@ def _defers(shared: SharedTree, mine: Entry) -> bool:
         return False
     is_own, inherited = shared.write_counter.is_own, shared.first_merge.inherited
     others = (replica for replica, counter in writes(mine.version) if counter > inherited.get(replica, 0))
-    return all(is_own(replica) or replica in (mark_of(mine), root_mark_of(mine)) for replica in others)
+    return all(is_own(replica) or replica in restriction_marks(mine) for replica in others)

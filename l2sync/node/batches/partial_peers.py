@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from l2sync.cluster import Peer
-from l2sync.modtree import Entry, Kind, TreePath, as_written, child_path, covers, merge
+from l2sync.modtree import Kind, TreePath, child_path, covers
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import PackedEntries
@@ -33,7 +35,7 @@ def blind_replacements(ctx: Context, shared: SharedTree, entries: PackedEntries)
         return frozenset()
     listed = entries.unpacking_at(set(shared.tree.with_children(entries.paths))).exceptions
     files = (one for one in listed if one.kind not in (Kind.DIR, Kind.TOMBSTONE) and one.host in authors)
-    return frozenset(one.path for one in files if _hides_content(shared, authors[one.host], one.path))
+    return frozenset(one.path for one in files if any(hidden_from(shared, authors[one.host], one.path)))
 
 
 def without_relayed_pointers(ctx: Context, batch: IncomingBatch, entries: PackedEntries) -> PackedEntries:
@@ -44,13 +46,7 @@ def without_relayed_pointers(ctx: Context, batch: IncomingBatch, entries: Packed
     shared, origin = batch.shared, ctx.cluster.cluster_state.sessions.get(batch.key[0])
     if origin is None or shared.parts.is_covered_by(origin):
         return entries
-    authors = {
-        lineage(state.replica)
-        for peer, state in ctx.sharing(shared)
-        if shared.parts.is_covered_by(peer)
-        and readiness(state) in (TreeReadiness.READY, TreeReadiness.SCANNING)
-        and not state.state & TreeFlag.RECEIVES
-    }
+    authors = _whole_writers(ctx, shared)
     for entry in entries.unpacking_at(set(entries.deleted_paths())).exceptions if authors else ():
         # A directory stays, since the batch's files may rely on its permissions.
         if must_follow(entry) and entry.kind is not Kind.DIR and lineage(entry.dot[0]) in authors:
@@ -60,44 +56,45 @@ def without_relayed_pointers(ctx: Context, batch: IncomingBatch, entries: Packed
     return entries.without(batch.put_off)
 
 
-def without_unverifiable_openings(
-    ctx: Context, batch: IncomingBatch, entries: PackedEntries, now: int
-) -> PackedEntries:
-    """Put off the openings of directories that have content which the batch's origin excludes (decision 135).
+def without_relayed_openings(ctx: Context, batch: IncomingBatch, entries: PackedEntries) -> PackedEntries:
+    """Leave an opening to its writer, if that is online, and the batch's origin excludes some of the content.
 
-    The opener may have removed some of it first, which the origin can't tell. Or a user of the origin has moved the
-    directory away and made another, which takes no right to its content. So the opening has to come from a node that
-    has the content. What is left out is added to ``batch.put_off``.
+    The writer may have removed some of that first. What is left out is added to ``batch.put_off``.
     """
-    shared, peer = batch.shared, ctx.cluster.cluster_state.sessions.get(batch.key[0])
-    if peer is None or shared.parts.is_covered_by(peer):
+    shared, origin = batch.shared, ctx.cluster.cluster_state.sessions.get(batch.key[0])
+    if origin is None or shared.parts.is_covered_by(origin):
         return entries
+    writers = _whole_writers(ctx, shared)
     for entry in entries.exceptions:
         mine = shared.tree.get(entry.path) if entry.kind in (Kind.DIR, Kind.TOMBSTONE) else None
-        if mine is None or not _is_opened(shared, mine, entry) or not _hides_content(shared, peer, entry.path):
+        if mine is None or not opens(mine, as_directory(entry)) or not any(hidden_from(shared, origin, entry.path)):
             continue
-        if opens(as_directory(entry), mine):  # it also keeps somebody out, on which its new content relies
-            batch.put_off.update((path, CATCHING_UP) for path in entries.paths if covers(entry.path, path))
-        reason = batch.put_off[entry.path] = (
-            f"it is not opened to more users, because {peer.name} excludes some of its content; "
-            "start the host that opened it if that is offline, or else set owner and mode by hand"
-        )
-        shared.path_failures.cannot_apply(entry.path, reason, b"", now)
+        later = {lineage(replica) for replica, count in entry.version.dots if count > mine.version.counter(replica)}
+        if later & writers:
+            is_closing = opens(as_directory(entry), mine)  # then its new content relies on it
+            waiting = (path for path in entries.paths if covers(entry.path, path)) if is_closing else (entry.path,)
+            batch.put_off.update(dict.fromkeys(waiting, CATCHING_UP))
     return entries.without(batch.put_off)
 
 
-def _is_opened(shared: SharedTree, mine: Entry, theirs: Entry) -> bool:
-    may_yield = shared.withholds(mine.path) or mine.path in shared.local_only.known
-    return opens(mine, as_directory(theirs if may_yield else merge(as_written(mine), as_written(theirs)).winner))
+def _whole_writers(ctx: Context, shared: SharedTree) -> set[int]:
+    """The lineages of the online peers that have all of this node's part, and will send what they have written."""
+    return {
+        lineage(state.replica)
+        for peer, state in ctx.sharing(shared)
+        if shared.parts.is_covered_by(peer)
+        and readiness(state) in (TreeReadiness.READY, TreeReadiness.SCANNING)
+        and not state.state & TreeFlag.RECEIVES
+    }
 
 
-def _hides_content(shared: SharedTree, peer: Peer, directory: TreePath) -> bool:
-    """Whether something that a peer excludes exists below a directory."""
+def hidden_from(shared: SharedTree, peer: Peer, directory: TreePath) -> Iterator[TreePath]:
+    """The topmost paths below a directory that exist here, and that a peer excludes."""
     exclude = shared.parts.excluded_by(peer)
     waiting = [directory] if exclude else []
     while waiting:
         names = list(shared.tree.undeleted_children(place := waiting.pop()))
-        if exclude.among(place, names):
-            return True
-        waiting += shared.tree.with_children(child_path(place, child) for child in names)
-    return False
+        children = [child_path(place, child) for child in names]
+        hidden = list(filter(exclude, children)) if exclude.among(place, names) else []
+        yield from hidden
+        waiting += shared.tree.with_children(set(children).difference(hidden))

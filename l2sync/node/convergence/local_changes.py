@@ -8,8 +8,7 @@ from itertools import groupby
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, ancestors, finder, looks_new
-from l2sync.modtree.opened_directory import is_marked
+from l2sync.modtree import ROOT, Kind, Observation, TreePath, ancestors, finder, looks_new
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.modtree.tree import known_paths
@@ -100,7 +99,7 @@ class LocalChanges(Component):
         """A scan has ended, or has reported a part of its results."""
         if not isinstance(event, Observed):
             return
-        healed = shared.path_failures.cannot_read(event.unreadable, now)  # before an opening gets its version
+        healed = shared.path_failures.cannot_read(event.unreadable, now)
         held = shared.holds.whole_tree is not None
         if event.unwitnessed and not held and not shared.receives_only:
             event = self._come_back(shared, event, now)
@@ -218,7 +217,6 @@ class LocalChanges(Component):
                 rescanned = made.unpacking_at(known).exceptions
                 changed = any((old := known.get(one.path)) and looks_new(old, one) for one in rescanned)
                 self.ctx.emit(Persist(shared.name, made, shared.counter, silent=shared.first and not changed))
-                self._scan_restricted(shared, made)
         if shared.found:
             return
         if shared.holds.whole_tree is None:  # what is held keeps its marks: no later scan has the events
@@ -231,9 +229,3 @@ class LocalChanges(Component):
         if shared.scan_parts is ScanParts.REPORTED:
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.SCANNING)
             self.ctx.emit(ContinueScan(shared.name))
-
-    def _scan_restricted(self, shared: SharedTree, made: Sequence[Entry]) -> None:
-        """Scan the restricted files of unreadable directories by name. Those that fail are retried like any other."""
-        unreadable = shared.path_failures.unreadable
-        if unreadable and (paths := tuple(one.path for one in made if one.path not in unreadable and is_marked(one))):
-            self.ctx.emit(Rescan(shared.name, paths))

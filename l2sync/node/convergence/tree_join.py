@@ -11,8 +11,9 @@ from l2sync.cluster import Peer
 from l2sync.frames import TreeState
 from l2sync.frames.ping_extensions import is_joining
 from l2sync.modtree import TreePath, ancestors
-from l2sync.modtree.opened_directory import is_marked
+from l2sync.modtree.merge import is_copy
 from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.rights_version import was_confined
 from l2sync.node.api import Committed, DiskEvent, JoinMark, Observed, Persist, RememberJoin
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
@@ -77,16 +78,20 @@ class TreeJoin(Component):
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """A commit has merged paths. Before the first scan's results are used, the mark is saved."""
-        if shared.first_merge is None:
+        if (first_merge := shared.first_merge) is None:
             return
         if isinstance(event, Committed):
-            # A found file that this node has only restricted has not met the cluster's yet.
             applied = PackedEntries.of(event.applied)
-            applied = applied.filter_exceptions(lambda one: not (is_found_here(shared, one) and is_marked(one)))
+            # A conflict copy waits to be confined. A file that this node has only confined has met no member's yet.
+            enclosed = {one.path for one in applied.exceptions if is_copy(one) and first_merge.is_enclosed(one.path)}
+            found = (entry for entry in applied.exceptions if is_found_here(shared, entry))
+            confined = {entry.path for entry in found if was_confined(entry, None)}
+            first_merge.withhold(enclosed)
+            applied = applied.without(enclosed | confined)
             alive = applied.alive()
             hosts = zip(alive.paths, alive.hosts(), strict=True)
             merged = [path for path, host in hosts if host == self.ctx.name or shared.withholds(path)]
-            shared.first_merge.compared(applied.paths)
+            first_merge.compared(applied.paths)
             shared.offer(merged, now)  # the members lack these versions and conflict copies
         elif isinstance(event, Observed) and shared.setup.join is not None:
             self._mark(shared, shared.setup.join)

@@ -21,6 +21,8 @@ from l2sync.modtree import (
     parent,
     to_entry,
 )
+from l2sync.modtree.opened_directory import exposes, opens
+from l2sync.modtree.rights_version import as_confined
 from l2sync.node.api import Direction
 from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
 
@@ -55,6 +57,8 @@ class MergePreview:
     """Paths that exist on one side and were deleted on the other, and would be deleted."""
     aside: list[TreePath] = field(default_factory=list)
     """Paths here that were deleted or replaced there, and would move to `.l2sync/aside`."""
+    narrowed: list[TreePath] = field(default_factory=list)
+    """Paths of ``only_here`` that would be confined, because a directory above them is more open there."""
 
 
 def sketch(entry: Entry) -> Entry:
@@ -108,7 +112,18 @@ def meet(
             found.only_there.append(path)
     if defers:
         _keep_parents(found)
+        found.narrowed = _confined(found, here, there)
     return found
+
+
+def _confined(found: MergePreview, here: Mapping[TreePath, Entry], there: Mapping[TreePath, Entry]) -> list[TreePath]:
+    """As `confine` would decide. A survey has no ACLs, so only modes and owners count."""
+    changed = (one for one in found.differing if one.winner == "there")
+    opened = {one.path: one for one in changed if opens(one.here, one.there)}
+    topmost = (path for path in found.only_here if opened and parent(path) in there)
+    above = ((here[path], opened[top]) for path in topmost for top in opened.keys() & ancestors(path))
+    exposed = ((entry, top.here) for entry, top in above if exposes(top.here, top.there, entry))
+    return sorted({entry.path for entry, directory in exposed if as_confined(entry, directory) is not entry})
 
 
 def _keep_parents(found: MergePreview) -> None:

@@ -253,7 +253,7 @@ def undone(tree: ModTree, seen: Sequence[Observation], whole: bool = False) -> s
     """The paths of the observations that a restore undoes. What a user has edited or made since stays.
 
     An opened directory is closed again, since the files that come back were not meant for it. But not if that would
-    show a file that stays to a user whom the directory keeps out now. Then those that come back are restricted.
+    show a file that stays to a user whom the directory keeps out now.
     ``whole``: the whole tree is held. Then a file that is back at the path from which it was moved is undone, too.
     """
     found = {one.path for one in seen if _is_undone(one, tree.get(one.path), whole)}

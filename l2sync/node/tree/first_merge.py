@@ -8,7 +8,20 @@ from dataclasses import dataclass, field
 import msgspec
 
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import ROOT, Entry, Kind, ModTree, Resolution, TreePath, as_written, copy_of, merge, parent
+from l2sync.modtree import (
+    ROOT,
+    Entry,
+    Kind,
+    ModTree,
+    Resolution,
+    TreePath,
+    ancestors,
+    as_written,
+    copy_of,
+    merge,
+    parent,
+)
+from l2sync.modtree.opened_directory import is_closed
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import JoinMark, TreeSetup
 from l2sync.node.api.settings import JoinRecord
@@ -32,8 +45,7 @@ class FirstMerge:
     """Whether no member is ready to compare."""
     _lacked_by: dict[TreePath, frozenset[int]] = field(default_factory=dict)
     """For uncompared paths, the sessions of the members that lack them."""
-    _directories: set[TreePath] = field(default_factory=set)
-    """Uncompared paths with a member's directory or deletion, whose merge may wait for content (decision 135)."""
+    _tree: ModTree = field(default_factory=ModTree)
 
     @classmethod
     def of(cls, setup: TreeSetup, is_empty: bool) -> FirstMerge | None:
@@ -54,7 +66,7 @@ class FirstMerge:
 
     def begin(self, tree: ModTree) -> None:
         """A member is ready: all entries are to be compared, also deletions, which could beat a stamped entry."""
-        self.uncompared = set(tree.paths())
+        self.uncompared, self._tree = set(tree.paths()), tree
 
     def changed(self, paths: Iterable[TreePath]) -> None:
         """These paths were changed here. While members are ready that adds little work, so that a busy tree can join.
@@ -65,15 +77,24 @@ class FirstMerge:
             self.uncompared.update(path for path in paths if self.waiting or self._awaits_directory(path))
 
     def _awaits_directory(self, path: TreePath) -> bool:
-        above = parent(path)
-        return above != ROOT and self.withholds(above) and above not in self._directories
+        """Whether a path's directory has yet to be compared, or a closed one above, which may confine it."""
+        if parent(path) != ROOT and self.withholds(parent(path)):
+            return True
+        return self.is_enclosed(path)
+
+    def is_enclosed(self, path: TreePath) -> bool:
+        """Whether a closed directory above a path has yet to be compared. The cluster may have it open."""
+        above = (self._tree.get(place) for place in ancestors(path) if self.withholds(place))
+        return any(directory is not None and is_closed(directory) for directory in above)
 
     def listed(self, paths: Iterable[TreePath], news: PackedEntries) -> None:
         """A member has sent entries of these paths. Those among ``news`` are compared when they are committed."""
         self.compared(set(paths).difference(news.paths))
-        last = {entry.path: entry for entry in news.exceptions}
-        directories = (path for path, entry in last.items() if entry.kind is Kind.DIR or entry.deleted)
-        self._directories.update(filter(self.withholds, (*directories, *news.packed().deleted_paths())))
+
+    def withhold(self, paths: Iterable[TreePath]) -> None:
+        """These paths have to be compared, or once more."""
+        if self.uncompared is not None:
+            self.uncompared.update(paths)
 
     def compared(self, paths: Iterable[TreePath]) -> None:
         """These paths need no more comparison."""
@@ -81,7 +102,6 @@ class FirstMerge:
             assert self.uncompared is not None
             self.uncompared.discard(path)
             self._lacked_by.pop(path, None)
-            self._directories.discard(path)
 
     def lacked(self, paths: Iterable[TreePath], sessions: frozenset[int], members: Set[int]) -> list[TreePath]:
         """The nodes with these ``sessions`` have no entry at these paths. Returns the paths that are compared now.

@@ -11,7 +11,7 @@ from __future__ import annotations
 from blake3 import blake3
 from msgspec.structs import replace
 
-from l2sync.modtree import Entry, Resolution, VersionVector, as_written, merge
+from l2sync.modtree import Entry, Resolution, as_written, merge
 from l2sync.modtree.replicas import lineage
 from l2sync.modtree.version import MOST_COUNT
 
@@ -48,11 +48,6 @@ def is_revoked(mine: Entry, theirs: Entry) -> bool:
     winner, stamp = merge_stamped(as_written(mine), as_written(theirs)).winner, _stamp_id(mine)
     count = winner.version.counter(stamp)
     return winner.deleted and mine.version.counter(stamp) < count and count % 2 == 0
-
-
-def stamps(version: VersionVector) -> set[int]:
-    """The ids under which a vector's replicas would stamp it. No index has them."""
-    return {_stamp_of(replica) for replica, _ in version.dots}
 
 
 def _stamp_id(found: Entry) -> int:

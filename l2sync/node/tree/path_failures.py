@@ -16,7 +16,6 @@ from l2sync.base.backoff import Backoff
 from l2sync.base.display_path import display_path
 from l2sync.base.in_use import IN_USE
 from l2sync.modtree import Entry, TreePath
-from l2sync.modtree.opened_directory import is_marked
 from l2sync.modtree.renames import likeness
 from l2sync.node.api import NodeSettings
 
@@ -178,8 +177,8 @@ class PathFailures:
         return path in self.unreadable and not self.unreadable[path].version
 
     def withholds(self, entry: Entry) -> bool:
-        """Whether an entry isn't sent for want of its content. A restriction is: peers have that, and wait for it."""
-        return bool(entry.chunks) and self.without_content(entry.path) and not is_marked(entry)
+        """Whether an entry isn't sent for want of its content."""
+        return bool(entry.chunks) and self.without_content(entry.path)
 
     # --- time -------------------------------------------------------------------------------------
 

@@ -19,7 +19,6 @@ from l2sync.modtree import (
     Observation,
     Target,
     TreePath,
-    ancestors,
     as_written,
     child_path,
     finder,
@@ -29,7 +28,6 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.codec import RIGHTS_AT, pack_deletions, pack_scanned, with_dots
 from l2sync.modtree.generations import with_generation
-from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, can_be_restricted, lifted, opens, while_unreadable
 from l2sync.modtree.order import follows_pointer
 from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries, is_deletion
 from l2sync.modtree.packed_merge import SAME_STATE, Comparison, with_joined_versions
@@ -37,7 +35,7 @@ from l2sync.modtree.packed_observations import ObservationQueue, PackedObservati
 from l2sync.modtree.paths import parents
 from l2sync.modtree.renames import moved_content
 from l2sync.modtree.repeats import as_repeat
-from l2sync.modtree.rights_version import with_rights_version
+from l2sync.modtree.rights_version import ChangedInPlace, with_rights_version
 from l2sync.modtree.tree import entries_at, packed_at, put_packed
 from l2sync.native.batch_loops import inspect_entries
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
@@ -298,8 +296,6 @@ class SharedTree:
                 # The first scan of an unknown tree finds old files. Nobody has changed them, so they are not logged.
                 self.on_change(pairs, True)
         self.deletion_guard.born(_born(pairs), now)
-        if self.path_failures.unreadable:
-            made += self._restrict_unreadable({new.path: (old, new) for new, old in pairs if old and opens(old, new)})
         return made
 
     def _plain_kinds(
@@ -363,15 +359,14 @@ class SharedTree:
             return None
         if seen.kind is _TOMBSTONE and wall is not None:
             seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
-        entry = None if old is None else lifted(old, seen)
-        if entry is None or rewritten:
-            repeats = is_unchanged or entry is not None
-            by = finder(author) if repeats and old is not None and old.found else author
-            is_renamed = seen.path in self.renamed or (bool(moved) and seen.chunks in moved)
-            is_pointer = is_renamed or (not self.first and follows_pointer(seen, self.unsent.pointers))
-            replica, count = self.write_counter.next_dot(seen.path, old, is_pointer)
-            entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, by)
-            entry = as_repeat(entry) if repeats and not entry.found else with_rights_version(entry, old)
+        by = finder(author) if is_unchanged and old is not None and old.found else author
+        is_renamed = seen.path in self.renamed or (bool(moved) and seen.chunks in moved)
+        is_pointer = is_renamed or (not self.first and follows_pointer(seen, self.unsent.pointers))
+        replica, count = self.write_counter.next_dot(seen.path, old, is_pointer)
+        entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, by)
+        if is_unchanged and not entry.found:
+            entry = as_repeat(entry)
+        entry = with_rights_version(entry, old, isinstance(seen, ChangedInPlace))
         if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
             entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
         if entry.kind is Kind.DIR:
@@ -380,25 +375,6 @@ class SharedTree:
             self.delta_bases.note(old)
         self._written(entry)
         return entry
-
-    def _restrict_unreadable(self, opened: dict[TreePath, tuple[Entry, Entry]]) -> list[Entry]:
-        """Restrict the files at and below unreadable paths in opened directories. Returns the new entries.
-
-        The user may have replaced their last versions, or taken rights away. The first scan that reads one ends that.
-        ``opened``: the old and the new entry of each directory.
-        """
-        restricted = list[Entry]()
-        for top in sorted(self.path_failures.unreadable) if opened else ():
-            if not self.path_failures.without_content(top) or opened.keys().isdisjoint((top, *ancestors(top))):
-                continue
-            for last in self.tree.entries(top):
-                to_root = any(admits_owner(*opened[path], last) for path in ancestors(last.path) if path in opened)
-                if can_be_restricted(last) and (to_root or last.mode & NOT_OWNER):
-                    restricted.append(while_unreadable(last, to_root))
-                    self._written(restricted[-1])
-        if self.replication_log is not None:
-            self.replication_log.append(restricted)
-        return restricted
 
     def _is_small(self, entry: Entry, old: Entry | None) -> bool:
         """Whether a change has little new content, and replaces no directory."""

@@ -10,7 +10,7 @@ import msgspec
 from l2sync.modtree import POINTER_STRIDE, Entry, ModTree, TreePath, VersionVector
 from l2sync.modtree.generations import with_reissued_closings
 from l2sync.modtree.replicas import STEP_BYTES, lineage, successor
-from l2sync.modtree.rights_version import with_reissued_change
+from l2sync.modtree.rights_version import with_reissued_marks
 from l2sync.modtree.version import MOST_COUNT, MOST_DOTS
 
 MAX_PROVISIONAL = 10_000
@@ -164,9 +164,9 @@ class WriteCounter:
             # Also if the write has lost to a peer's: a commit that is under way must not supersede the result.
             dot = self.next_dot(entry.path, entry, entry.is_pointer)
             version = with_reissued_closings(entry.version.cut(former, final), former, final, dot).advance(*dot)
-            version = with_reissued_change(version, former, final, dot)
             has_won = entry.dot[0] == former and entry.dot[1] > final
-            reissued.append(msgspec.structs.replace(entry, version=version, dot=dot if has_won else entry.dot))
+            renewed = msgspec.structs.replace(entry, version=version, dot=dot if has_won else entry.dot)
+            reissued.append(with_reissued_marks(renewed, entry, former, final, dot))
         self.final, self._provisional, self.inherited = self.counter, {}, False
         self.end_scan()
         return reissued

@@ -22,13 +22,13 @@ from l2sync.modtree import (
     name,
     parent,
 )
+from l2sync.modtree.access import Access
 from l2sync.modtree.packed_entries import Item, PackedEntries
 from l2sync.modtree.packed_merge import Comparison, Relation
-from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import SPECIAL, kind_of, signature
+from l2sync.store.fs.stat import SPECIAL, kind_of, outdated_signature, signature
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
@@ -44,6 +44,7 @@ from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put, take
 from l2sync.store.watch.watcher import OwnArrivals
 
+from .confinements import Confinements
 from .content_sources import ContentSources
 from .directories import NOT_EMPTY, CommitDirectories, Unsynced
 from .forwarding import Forwarding
@@ -62,7 +63,7 @@ from .step_plan import StepPlan
 from .touched_directories import TouchedDirectories
 from .unplaced_files import KeptNames, UnplacedFiles
 from .unshare import SharedInodes
-from .unsynced_entries import Restrictions, UnsyncedEntries
+from .unsynced_entries import UnsyncedEntries
 
 _UNLINKED = b""
 """Stands for the staged name of a follower whose leader can't be linked into the staging area."""
@@ -89,7 +90,7 @@ class Applier:
         freeing: DeferredFree | None,
         scans: ScanSession,
         unplaced: UnplacedFiles,
-        restricted: Restrictions,
+        confined: Confinements,
     ) -> None:
         self._unplaced = unplaced
         self._receive, self._reported = scans.receive, ReportedPaths() if scans.receive else scans.seen
@@ -102,7 +103,7 @@ class Applier:
         self._special = special
         self._batch = batch
         self._directories = Directories(beneath, fixed=True)
-        self._unsynced = UnsyncedEntries(beneath, index, self._directories, ignore, special, scans.receive, restricted)
+        self._unsynced = UnsyncedEntries(beneath, index, self._directories, ignore, special, scans.receive, confined)
         self.known: dict[TreePath, Row] = {}
         """The rows that the index has of the targets' paths and of the directories above them."""
         self.outcomes = Outcomes(beneath, self.known, note, scans)
@@ -451,11 +452,21 @@ class Applier:
         return self.place(job)
 
     def _change_attributes(self, job: Job, directory: int) -> None:
-        with FileHandle(name(job.path), directory, job.status) as held:
+        assert job.status is not None and job.row is not None, "what keeps its content was seen"
+        xattrs = self._beneath.system(job.path).xattrs
+        with FileHandle(name(job.path), directory, None if job.sets_rights else job.status) as held:
             if not self._links.known_names(job, held.status):
                 raise Raced
-            self._writes.change_in_place(job, held)
-            held.give(job.entry, self._beneath.system(job.path).xattrs)
+            if not job.sets_rights:
+                self._writes.watch_file(job.path, held, signature(held.status))
+                held.give(job.entry, xattrs)
+                return
+            there = held.attributes(xattrs)
+            if signature(held.status) != job.row.signature and not self._judge.may_set_rights(job, held, there):
+                raise Raced
+            # Unless the file is as its row has it, the next scan has to read it.
+            self._writes.watch_file(job.path, held, job.row.signature)
+            held.give_rights(job.entry, there, xattrs)
 
     def _keeps_name(self, job: Job) -> bool:
         """Whether a job fails because what it would remove was moved, and could not get its new name."""
@@ -510,9 +521,8 @@ class Applier:
                 raise Unsynced(f"it is not opened to more users until {display_path(path)} is closed")
         for path in self._outdated.exposed(job.path, before, after):
             below = path[len(job.path) :].lstrip(b"/")
-            if has_writer(name(path), self._directories.holder(path)):
-                raise InUse(below)
-            raise Unsynced(f"it is not opened to more users until {display_path(below)} in it is updated")
+            if not has_writer(name(path), self._directories.holder(path)):  # that is a concurrent write
+                raise Unsynced(f"it is not opened to more users until {display_path(below)} in it is updated")
 
     def _is_kept(self, job: Job) -> bool:
         """Whether what a job replaces becomes a kept version."""
@@ -548,6 +558,8 @@ class Applier:
                 status = self._directories.stat(job.path)
                 if status is not None and self._judge.is_so(job, status):
                     sig = self._writes.signature_for(job, status)
+                elif status is not None and job.entry.kind is Kind.FILE and job.is_inode(status):
+                    sig = outdated_signature(job.entry, status)  # so that a scan can tell a chown from a replacement
         self._records.append((job.entry, sig))
 
     def _refresh(self) -> None:

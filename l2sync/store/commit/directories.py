@@ -6,26 +6,27 @@ import contextlib
 import errno
 import os
 import stat
+import time
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 
 import msgspec
 
 from l2sync.base.display_path import display_path
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, name
-from l2sync.modtree.acl import ACCESS_ACL, for_owner_only, without_mask
-from l2sync.modtree.generations import is_deliberate
-from l2sync.modtree.opened_directory import FILES, NOT_OWNER, admits_owner, is_marked, opens
-from l2sync.store.fs.access import Access
+from l2sync.modtree.access import Access, lets_in_more
+from l2sync.modtree.acl import ACCESS_ACL, without_mask
+from l2sync.store.fs.access import read_access
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import FileHandle, give_open, make, narrowed, restrict, same_thing, set_time
-from l2sync.store.fs.holdings import is_already
+from l2sync.store.fs.holdings import is_same_inode
+from l2sync.store.fs.in_use import has_writer
+from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
-from l2sync.store.fs.stat import kind_of, owner_of, signature, signed_ctime, signed_inode, signed_owner, without_ctime
-from l2sync.store.fs.statx import birth_time
+from l2sync.store.fs.stat import kind_of, owner_of, signature, signed_owner, without_ctime
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.xattrs import access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
@@ -45,14 +46,12 @@ NOT_EMPTY = (errno.ENOTEMPTY, errno.EEXIST)
 """Errors of removing or replacing a directory that isn't empty."""
 _Child = tuple[TreePath, os.stat_result, bytes | None]
 _Filter = Callable[[TreePath, os.stat_result], bool]
-_ADVICE = "or set owner and mode by hand"
-_HOLDS_MORE = f"it contains files that are not synced or don't belong to its new owner: move them, {_ADVICE}"
-_LOST = "it has lost a conflict, and stays closed while {} is not synced: make that private, move it, " + _ADVICE
-_WOULD_SHOW = "it would show {}, which is not synced: move that out, or change the directory's rights by hand"
+_SCANNED_WITHIN = 10 * SECOND
+"""A file that the index still lacks after so long (ns) is one that scans can't report."""
 
 
 class Unsynced(Exception):
-    """A directory holds files that its new owner or its new users may not get. The text says what to do."""
+    """A directory may not get its new permissions yet. The text says what to do."""
 
 
 class CommitDirectories:
@@ -128,25 +127,17 @@ class CommitDirectories:
     def narrow(self, job: Job) -> None:
         """Remove the permissions from an existing directory that it won't have, before anything is put into it.
 
-        If it becomes root's, the owner changes now, since the old owner could change the mode. So does the group,
-        unless that gives its members a right.
+        That is left to `finish` if it would refuse a user whom both its old and its new permissions admit.
         """
         xattrs = self._beneath.system(job.path).xattrs
         status, entry = job.status, xattrs.shown(job.entry)
         assert status is not None, "what is judged to stand was seen"
         mode, uid, gid = owner_of(status)
-        acl = None if job.before is None else access_list(job.before)
-        kept = narrowed(mode, entry.mode, (uid, gid) != (entry.uid, entry.gid), acl)
-        if acl and acl != access_list(entry):
-            kept = without_mask(kept, mode, acl)
-        former = Access.of(job.before or entry)._replace(mode=mode, uid=uid, gid=gid)
-        now = former._replace(mode=kept)
-        if entry.uid in (0, os.geteuid()):
-            now = now._replace(uid=entry.uid)
-            now = now if grants_more(now, regrouped := now._replace(gid=entry.gid)) else regrouped
-        if now != Access.of(entry) and lets_more_through(Access.of(entry), former):
-            self._unclosed[job.path] = Access.of(entry), former  # a failure or a crash brings these back
-        if now[:3] == (mode, uid, gid):
+        former, wanted = Access.of(job.before or entry)._replace(mode=mode, uid=uid, gid=gid), Access.of(entry)
+        now = next((one for one in _narrower(former, wanted) if _admits_common_users(one, former, wanted)), former)
+        if now != wanted and lets_more_through(wanted, former):
+            self._unclosed[job.path] = wanted, former  # a failure or a crash brings these back
+        if now == former:
             return
         if not self._directories.leads(job.path):
             raise Raced
@@ -156,7 +147,7 @@ class CommitDirectories:
         restrict(directory, now.mode, None if (now.uid, now.gid) == (uid, gid) else (now.uid, now.gid))
         if now.uid != uid:  # until now, the old owner could change the mode and the list
             final = dict(xattrs.kept(entry.xattrs)).get(ACCESS_ACL, b"")
-            is_final = Access.read(directory, xattrs).acl == final
+            is_final = read_access(directory, xattrs).acl == final
             restrict(directory, now.mode if is_final else without_mask(now.mode, entry.mode, final), None)
         job.narrowed, self._narrowed[job.path] = os.fstat(directory), former
 
@@ -193,25 +184,23 @@ class CommitDirectories:
         try:
             if not is_suspended:
                 check()
-                if job.before and opens(job.before, entry) and not is_deliberate(job.before, job.entry):
-                    self._check_indexed(job.before, entry, status)
-                if not self._inplace.directory(entry, before) and self._holds_more(job, directory):
-                    raise Unsynced(_HOLDS_MORE)
+                if not self._inplace.directory(entry, before):
+                    self._check_content(job)
                 if is_opened:
                     self._protect_unsynced(before, entry)
             widens = is_opened or grants_more(Access.of(before), Access.of(entry))
-            if widens and (above := self._exposed_by(job.path, Access.of(entry))) is not None:
+            above = self._exposed_by(job.path, Access.of(entry)) if widens else None
+            if above is not None and not self._is_awaited(before, entry):
                 if is_suspended:
                     raise Unsynced(f"it is not opened to more users until {display_path(above)} is closed")
-                self._give(job, self._interim(entry), directory)
-                job.narrowed, self.suspended[job.path] = os.fstat(directory), before
+                self.suspended[job.path] = before
                 self._pending[job.path] = Access.of(entry)
                 return False
             self._give(job, entry, directory)
         except (Unsynced, OSError, ValueError, OverflowError):
             with contextlib.suppress(OSError):
                 if not self._would_expose(before):
-                    give_open(before, directory, xattrs)  # undo `narrow` and `_interim`
+                    give_open(before, directory, xattrs)  # undo `narrow`
             raise
         self._unclosed.pop(job.path, None)
         if is_opened:
@@ -221,8 +210,7 @@ class CommitDirectories:
     def _protect_unsynced(self, old: Entry, new: Entry) -> None:
         """Keep an opening from showing what only this host has. A directory above does the same when it opens."""
         above = frozenset(self._narrowed.get(path) or self._access(path) for path in ancestors(new.path))
-        if (shown := self._unsynced.protect(Opening(old, new, above), self._placed, self._pending)) is not None:
-            raise Unsynced(_WOULD_SHOW.format(display_path(shown)))
+        self._unsynced.protect(Opening(old, new, above), self._placed, self._pending)
 
     @cached_property
     def _placed(self) -> set[TreePath]:
@@ -230,7 +218,7 @@ class CommitDirectories:
         return self._ended().union(self._changing)
 
     def _access(self, path: TreePath) -> Access:
-        return Access.read(self._directories.get(path), self._beneath.system(path).xattrs)
+        return read_access(self._directories.get(path), self._beneath.system(path).xattrs)
 
     def _exposed_by(self, path: TreePath, access: Access) -> TreePath | None:
         """A directory above that still lets a user get to these permissions, and is to keep him out."""
@@ -238,6 +226,12 @@ class CommitDirectories:
             if (both := self._unclosed.get(above)) and opened_level(both[:1], both[1:], access) is not None:
                 return above
         return None
+
+    def _is_awaited(self, before: Entry, entry: Entry) -> bool:
+        """Whether a directory takes a right away that one above would give to a further user. Then it goes first."""
+        old, changing = Access.of(before), filter(None, map(self._unclosed.get, ancestors(entry.path)))
+        is_shown = any(opened_level([former], [new], old) is not None for new, former in changing)
+        return is_shown and lets_more_through(Access.of(entry), old)
 
     def _would_expose(self, before: Entry) -> bool:
         """Whether a directory's former permissions would admit a user whom the commit has let into one above."""
@@ -248,63 +242,34 @@ class CommitDirectories:
         former = [self._opened.get(one, access) for one, access in zip(above, now, strict=True)]
         return opened_level(former, now, Access.of(before)) is not None
 
-    def _interim(self, entry: Entry) -> Entry:
-        """The attributes of a suspended directory: no rights for group and others, and all else that may fail."""
-        is_exposed = self._exposed_by(entry.path, Access(stat.S_IRWXU, entry.uid, entry.gid)) is not None
-        xattrs = tuple((key, for_owner_only(value) if key == ACCESS_ACL else value) for key, value in entry.xattrs)
-        uid = os.geteuid() if is_exposed else entry.uid
-        return msgspec.structs.replace(entry, mode=entry.mode & ~NOT_OWNER, uid=uid, xattrs=xattrs)
+    def _check_content(self, job: Job) -> None:
+        """Raise Raced or Unsynced if a directory holds what the index lacks: it may be another one by now.
 
-    def _holds_more(self, job: Job, directory: int) -> bool:
-        """Whether a directory holds anything that the index lacks or that isn't its new owner's. What this commit put
-        there doesn't count.
-
-        If the directory was closed to others, this covers all levels, since all of it becomes visible. Raises Raced if
-        a file directly in it isn't the one that the index knows: a user may have exchanged the directory to have
-        another one opened.
+        If the directory was closed to others, this covers all levels, since all of it becomes visible.
         """
-        ended, status = self._ended().union(self.suspended), job.status
-        closed = status is not None and status.st_mode & FOR_ALL != FOR_ALL
-        owner = job.entry.uid if closed and status is not None and status.st_uid != job.entry.uid else None
-        for child, found, known in self._children(job.path, directory):
-            if child in ended and not stat.S_ISDIR(found.st_mode):
+        assert job.status is not None, "it has attributes to change"
+        ended, is_closed = self._ended().union(self.suspended), job.status.st_mode & FOR_ALL != FOR_ALL
+
+        def enters(path: TreePath, _: os.stat_result) -> bool:
+            return is_closed and not self._ignore(path, True)
+
+        for path, found, known in self._descendants(job.path, job.status, enters):
+            if path in ended or self._is_accounted_for(path, found, known):
                 continue
-            is_anothers = owner not in (None, found.st_uid) and not self._is_restricted(child)
-            if child not in ended and (known is None or is_anothers):
-                return True
-            is_changed = not stat.S_ISDIR(found.st_mode) and not _is_known(found, known)
-            if is_changed and (closed or not _is_same_file(name(child), directory, known or b"")):
+            if known is not None or time.time_ns() - found.st_ctime_ns < _SCANNED_WITHIN:
                 raise Raced
-            below = self._descendants(child, found, lambda *_: True) if closed and stat.S_ISDIR(found.st_mode) else ()
-            if any(path not in ended and not _is_known(seen, indexed) for path, seen, indexed in below):
-                return True
-        return False
+            raise Unsynced(f"{display_path(path)} in it is not synced: move that, or set owner and mode by hand")
 
-    def _is_restricted(self, path: TreePath) -> bool:
-        """Whether a file is restricted. Its successor may be waiting for the directory's new owner (decision 135)."""
-        entry = self._index.entry(path)
-        return entry is not None and entry.kind in FILES and not entry.mode & NOT_OWNER and is_marked(entry)
-
-    def _check_indexed(self, old: Entry, new: Entry, seen: os.stat_result) -> None:
-        """Raise Unsynced if a lost conflict would show what the index lacks, which the node can't have restricted."""
-
-        def is_open(path: TreePath, found: os.stat_result) -> bool:
-            owned = msgspec.structs.replace(new, uid=found.st_uid, gid=found.st_gid)
-            is_shown = bool(found.st_mode & NOT_OWNER) or path in self.suspended or admits_owner(old, new, owned)
-            return is_shown and not stat.S_ISLNK(found.st_mode)
-
-        ended, read = self._ended().union(self.suspended), dict[TreePath, bytes]()
-        try:  # a signature may be racy or cleared. Reading takes time, so a second pass finds what changed meanwhile
-            for may_read in (True, False):
-                for path, found, known in self._descendants(new.path, seen, is_open):
-                    is_same = stat.S_ISDIR(found.st_mode) or signature(found) == read.get(path, known)
-                    if (known is not None and is_same) or path in ended or not is_open(path, found):
-                        continue
-                    entry, read[path] = self._index.entry(path), signature(found)
-                    if not (may_read and entry and not entry.deleted and is_already(entry, found, self._directories)):
-                        raise Unsynced(_LOST.format(display_path(path)))
-        except OSError as error:
-            raise Unsynced(_LOST.format("a mount point")) if error.errno == errno.EXDEV else error from None
+    def _is_accounted_for(self, path: TreePath, found: os.stat_result, known: bytes | None) -> bool:
+        """Whether what was found is what the index knows, is being written, or is left to `UnsyncedEntries`."""
+        if known is None:
+            is_ignored = self._ignore(path, stat.S_ISDIR(found.st_mode)) or not kind_of(found, self._special)
+            return is_ignored or has_writer(name(path), self._directories.holder(path))
+        if stat.S_ISDIR(found.st_mode) or without_ctime(signature(found)) == without_ctime(known):
+            return True
+        with FileHandle(name(path), self._directories.holder(path)) as file:  # such as a log that has grown
+            is_alike = file.status.st_nlink == 1 and owner_of(file.status) == signed_owner(known)
+            return is_alike and is_same_inode(file, known)
 
     def _descendants(self, path: TreePath, seen: os.stat_result, enters: _Filter) -> Iterator[_Child]:
         """As `_children`, at any depth, in the subdirectories that the filter accepts."""
@@ -324,8 +289,10 @@ class CommitDirectories:
         tops = {system.top: system.fd for system in self._beneath.systems}
         for base in map(os.fsencode, os.listdir(rewound(directory))):
             child = TreePath(prefix + base)
-            status = os.fstat(tops[child]) if child in tops else stat_beneath(directory, base)
-            if not annexes_of(self._beneath).has(base, status):
+            status = None
+            with suppress_errno(errno.ENOENT, errno.EXDEV):  # it is gone, or a skipped mount
+                status = os.fstat(tops[child]) if child in tops else stat_beneath(directory, base)
+            if status is not None and not annexes_of(self._beneath).has(base, status):
                 yield child, status, known.get(child)
 
     def remove(self, job: Job, directory: int) -> bool:
@@ -366,18 +333,28 @@ class CommitDirectories:
         return reason
 
 
-def _is_known(found: os.stat_result, known: bytes | None) -> bool:
-    """Whether what was found is what the index knows. A directory only has to be in the index."""
-    if known is None or stat.S_ISDIR(found.st_mode):
-        return known is not None
-    return without_ctime(signature(found)) == without_ctime(known)
+def _narrower(former: Access, wanted: Access) -> Iterator[Access]:
+    """The permissions that a directory may have during a commit, the narrowest first.
 
-
-def _is_same_file(child: bytes, directory: int, known: bytes) -> bool:
-    """Whether a file has the inode, mode and owner of a signature, as a log has that is being written. Raises OSError.
-
-    It must be born before the signature was taken, because inode numbers are reused.
+    If it becomes root's, the owner may change now, since the old owner could change the mode. So may the group, unless
+    that gives its members a right.
     """
-    with FileHandle(child, directory) as held:
-        is_alike = held.status.st_ino == signed_inode(known) and owner_of(held.status) == signed_owner(known)
-        return is_alike and held.status.st_nlink == 1 and 0 < birth_time(held.fd) <= (signed_ctime(known) or 0)
+    kept = narrowed(former.mode, wanted.mode, (former.uid, former.gid) != (wanted.uid, wanted.gid), former.acl)
+    modes = [kept]
+    if former.acl and former.acl != wanted.acl:
+        modes.insert(0, without_mask(kept, former.mode, former.acl))
+    for mode in modes:
+        now = former._replace(mode=mode)
+        if wanted.uid in (0, os.geteuid()):
+            seized = now._replace(uid=wanted.uid)
+            if not grants_more(seized, regrouped := seized._replace(gid=wanted.gid)):
+                yield regrouped
+            yield seized
+        yield now
+
+
+def _admits_common_users(interim: Access, former: Access, wanted: Access) -> bool:
+    """Whether interim permissions take something away, but no right that both the former and the wanted ones give."""
+    bits = os.R_OK, os.W_OK, os.X_OK
+    refuses = any(lets_in_more(frozenset({(former, bit), (wanted, bit)}), (interim, bit)) for bit in bits)
+    return not refuses and (grants_more(interim, former) or bool(interim.mode & ~former.mode & stat.S_ISVTX))

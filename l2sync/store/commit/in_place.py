@@ -2,7 +2,7 @@
 
 An entry describes a path, not an inode. If a file was replaced on one host by a copy with another owner, changing the
 old inode on another host would give away a file that somebody has open there, or that has another name. So an inode is
-changed in place only if that grants nobody anything new (decision 47).
+changed in place only if it was on the origin, or if that grants nobody anything new (decision 47).
 """
 
 from __future__ import annotations
@@ -12,11 +12,12 @@ import stat
 from collections.abc import Iterable, Mapping
 
 from l2sync.modtree import ROOT, Entry, TreePath, directories_above, parent
+from l2sync.modtree.permissions import SET_ID
+from l2sync.modtree.rights_version import is_changed_in_place
 from l2sync.store.fs.stat import signed_owner
 from l2sync.store.fs.xattrs import CAPABILITY
 from l2sync.store.index.index import Index, Row
 
-_SET_ID = stat.S_ISUID | stat.S_ISGID
 _OTHERS_WRITE = 0o022
 _ROOT_ONLY = -1
 
@@ -33,19 +34,19 @@ class InPlace:
     def file(self, before: Entry, entry: Entry) -> bool:
         """Whether a file may get these attributes in place. All its names must change alike.
 
-        The owner must stay the same, since somebody may have the file open. Set-id bits and capabilities are never
-        added, since somebody may still be able to write to the file. Only root and the owner may be able to write to
-        the directories above, else another file could have taken the name. A change of the time alone is always
-        allowed.
+        Set-id bits and capabilities are never added, since somebody may still be able to write to the file. Unless the
+        change kept its inode on the origin, the owner must stay the same, and only he and root may be able to write to
+        the directories above: else another file could have taken the name. A change of the time is always allowed.
         """
-        if entry.uid != before.uid:
-            return False
-        mode, group = entry.mode != before.mode, entry.gid != before.gid
-        if not mode and not group and entry.attributes == before.attributes:
+        is_same = (entry.mode, entry.uid, entry.gid) == (before.mode, before.uid, before.gid)
+        if is_same and entry.attributes == before.attributes:
             return True
-        if entry.mode & _SET_ID and (mode or group):
+        if (entry.mode & SET_ID and not is_same) or _capability(entry) not in (None, _capability(before)):
             return False
-        return _capability(entry) == _capability(before) and self._above(entry.path, entry.uid)
+        if is_changed_in_place(before, entry):
+            return True
+        is_kept = (entry.uid, _capability(entry)) == (before.uid, _capability(before))
+        return is_kept and self._above(entry.path, entry.uid)
 
     def directory(self, entry: Entry, before: Entry) -> bool:
         """Whether a directory may get these attributes in place, together with all that is in it, ignored files

@@ -6,6 +6,7 @@ import os
 from dataclasses import dataclass, field
 
 from l2sync.modtree import Entry, Kind, TreePath
+from l2sync.modtree.rights_version import differs_only_in_rights, is_changed_in_place
 from l2sync.store.fs.xattrs import Attributes
 from l2sync.store.index.index import Row
 
@@ -42,6 +43,12 @@ class Job:
     def __post_init__(self) -> None:
         self.path = self.entry.path
 
+    def is_inode(self, status: os.stat_result) -> bool:
+        """Whether this may be the inode that the job has put in place or changed."""
+        if self.staged is not None:
+            return not self.inode or self.inode == status.st_ino
+        return self.status is None or self.status.st_ino == status.st_ino
+
     @property
     def was_directory(self) -> bool:
         """Whether the index has a directory at the path."""
@@ -54,6 +61,14 @@ class Job:
         if before is None or before.kind is not self.entry.kind or self.parts:
             return False
         return self.entry.kind is Kind.DIR or self.entry.same_content(before)
+
+    @property
+    def sets_rights(self) -> bool:
+        """Whether the job repeats a ``chmod``, ``chown`` or ``setfacl`` on a file's inode, whatever that holds now."""
+        before, entry = self.before, self.entry
+        if before is None or entry.kind is not Kind.FILE or self.parts:
+            return False
+        return differs_only_in_rights(before, entry) and is_changed_in_place(before, entry)
 
     @property
     def alike_by_name(self) -> bool:

@@ -97,10 +97,6 @@ class MaskedWrites:
         with contextlib.suppress(OSError), FileHandle(name(path), self._directories.holder(path)) as file:
             self.watch_file(path, file, signed)
 
-    def change_in_place(self, job: Job, file: FileHandle) -> None:
-        """As `watch_file`, before a job's checked file gets new attributes. Raises OSError."""
-        self.watch_file(job.path, file, signature(file.status))
-
     def note_source(self, path: TreePath, status: os.stat_result) -> None:
         """A path gets this inode of the tree, or a copy of it if no rename reaches its directory."""
         self._sources[path] = self._files.setdefault((status.st_dev, status.st_ino), {_NO_WATCH})

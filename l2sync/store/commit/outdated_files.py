@@ -1,4 +1,4 @@
-"""Files that another host has deleted or replaced, and that are still here.
+"""Files that another host has deleted, replaced or narrowed, and that are still here.
 
 That host opens their directory in the belief that they are gone. So here it stays closed until they are (decision 131).
 """
@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from l2sync.modtree import Entry, Kind, TreePath, VersionVector, covers
-from l2sync.store.fs.access import Access
+from l2sync.modtree.access import Access
+from l2sync.modtree.opened_directory import takes_away
 from l2sync.store.history.exposure import opened_level
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.checked_directories import indexed_access
@@ -24,7 +25,8 @@ class OutdatedFiles:
     def note(self, unapplied: Iterable[Entry]) -> None:
         """Remember entries that were refused, have failed, or met a user's change."""
         for entry in unapplied:
-            if self._outdated(entry.path, entry.version) is not None:
+            row = self._outdated(entry.path, entry.version)
+            if row is not None and takes_away(row.entry(), entry):
                 self._wanted[entry.path] = entry.version
 
     def forget(self, applied: Iterable[Entry]) -> None:

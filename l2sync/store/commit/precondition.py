@@ -11,11 +11,13 @@ from enum import Enum, auto
 import msgspec
 
 from l2sync.modtree import ROOT, Kind, name
-from l2sync.store.fs.access import Access
-from l2sync.store.fs.holdings import is_already, read_again
+from l2sync.modtree.access import Access
+from l2sync.store.fs.file_handle import FileHandle, same_thing
+from l2sync.store.fs.holdings import is_already, is_same_inode, read_again
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import as_racy, kind_of, same_attributes, signature, signed_inode, without_ctime
+from l2sync.store.fs.stat import as_racy, kind_of, owner_of, same_attributes, signature, signed_inode, without_ctime
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.fs.xattrs import Attributes
 from l2sync.store.history.exposure import grants_more
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.staging.swap import Raced
@@ -81,7 +83,29 @@ class PreconditionCheck:
         is_replaced = row is not None and signed_inode(row.signature) not in (0, signed_inode(signature(status)))
         if job.before is not None and not is_replaced and is_already(job.before, status, self._directories):
             return Precondition.FREE
-        return Precondition.FREE if self._closes_busy_directory(job, status) else Precondition.CHANGED
+        is_free = self._closes_busy_directory(job, status) or self._is_only_written(job)
+        return Precondition.FREE if is_free else Precondition.CHANGED
+
+    def _is_only_written(self, job: Job) -> bool:
+        """Whether a job only sets the rights of a file that has only been written, as a log is all the time."""
+        if not job.sets_rights:
+            return False
+        with FileHandle(name(job.path), self._directories.holder(job.path)) as file:
+            return self._has_indexed_rights(job, file, file.attributes(self._beneath.system(job.path).xattrs))
+
+    def may_set_rights(self, job: Job, file: FileHandle, attributes: Attributes) -> bool:
+        """Whether a file is still what `verdict` has accepted, or has only been written since."""
+        assert job.status is not None, "it was accepted"
+        return same_thing(file.status, job.status) or self._has_indexed_rights(job, file, attributes)
+
+    def _has_indexed_rights(self, job: Job, file: FileHandle, attributes: Attributes) -> bool:
+        """Whether a file with these extended attributes is the inode of a job's row, with the row's rights."""
+        assert job.row is not None and job.before is not None, "only a known file has rights to change"
+        xattrs = self._beneath.system(job.path).xattrs
+        shown = xattrs.shown(job.before)
+        if owner_of(file.status) != (shown.mode, shown.uid, shown.gid) or attributes != xattrs.kept(shown.xattrs):
+            return False
+        return is_same_inode(file, job.row.signature)
 
     def _closes_busy_directory(self, job: Job, status: os.stat_result) -> bool:
         """Whether a job only takes rights from a directory that only has a new time, as while files are put into it."""
@@ -118,8 +142,4 @@ class PreconditionCheck:
 
     def is_so(self, job: Job, status: os.stat_result) -> bool:
         """Whether the path shows the target's attributes on the inode that the commit put there or changed."""
-        if not same_attributes(job.entry, status, self._beneath.system(job.path)):
-            return False
-        if job.staged is not None:
-            return not job.inode or job.inode == status.st_ino
-        return job.status is None or job.status.st_ino == status.st_ino
+        return same_attributes(job.entry, status, self._beneath.system(job.path)) and job.is_inode(status)

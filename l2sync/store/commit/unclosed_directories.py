@@ -12,10 +12,11 @@ from collections.abc import Iterable, Sequence, Set
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors
+from l2sync.modtree.access import OPEN, Access
 from l2sync.modtree.opened_directory import admits_others
-from l2sync.store.fs.access import Access
+from l2sync.store.fs.access import read_access
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.history.exposure import OPEN, opened_level
+from l2sync.store.history.exposure import opened_level
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import indexed_access
 
@@ -45,7 +46,7 @@ class UnclosedDirectories:
         relied_on, self.relied_on = self.relied_on, None
         if not self._wanted:
             return {}
-        root = Access.read(beneath.fd, beneath.system(ROOT).xattrs) if ROOT in self._wanted else OPEN
+        root = read_access(beneath.fd, beneath.system(ROOT).xattrs) if ROOT in self._wanted else OPEN
         oldest = time.monotonic_ns() - LIFETIME
         recent = ((path, one) for path, one in self._wanted.items() if one[1] > oldest)
         self._wanted = {path: one for path, one in recent if self._exposes(one[0], root)}

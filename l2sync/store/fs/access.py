@@ -1,109 +1,18 @@
-"""POSIX permissions of an inode, and whether one set of them lets in a user whom another kept out.
-
-The comparison holds for every user with every set of groups, so it needs no name service (decision 71).
-"""
+"""Reads the permissions of an open directory."""
 
 from __future__ import annotations
 
 import os
 import stat
-from functools import lru_cache
-from typing import NamedTuple, TypeAlias
 
-from l2sync.modtree import Observation
-from l2sync.modtree.acl import ACCESS_ACL, DEFAULT_ACL, GROUP, USER, acl_entries, effective_entries
+from l2sync.modtree.access import Access
+from l2sync.modtree.acl import ACCESS_ACL, DEFAULT_ACL
 
-from .xattrs import Attributes, Xattrs, mode_without_acl
-
-_ANY_OTHER_USER = -1
-ANY = os.R_OK | os.W_OK | os.X_OK
+from .xattrs import Xattrs
 
 
-class Access(NamedTuple):
-    """Mode (twelve bits), owner, group and access control lists of an inode. An empty list stands for none."""
-
-    mode: int
-    uid: int
-    gid: int
-    acl: bytes = b""
-    default_acl: bytes = b""
-
-    @classmethod
-    def of(cls, entry: Observation) -> Access:
-        """The permissions that an entry describes."""
-        lists = dict(entry.xattrs)
-        return cls(entry.mode, entry.uid, entry.gid, lists.get(ACCESS_ACL, b""), lists.get(DEFAULT_ACL, b""))
-
-    @classmethod
-    def read(cls, fd: int, xattrs: Xattrs) -> Access:
-        """The permissions of an open directory. Raises OSError."""
-        status, lists = os.fstat(fd), dict(xattrs.read(fd))
-        acls = lists.get(ACCESS_ACL, b""), lists.get(DEFAULT_ACL, b"")
-        return cls(stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid, *acls)
-
-    @property
-    def xattrs(self) -> Attributes:
-        """The lists as extended attributes, sorted."""
-        return tuple(one for one in ((ACCESS_ACL, self.acl), (DEFAULT_ACL, self.default_acl)) if one[1])
-
-    def without_acl(self) -> Access:
-        """What a file system that stores no lists enforces: see `Xattrs.shown`."""
-        return Access(mode_without_acl(self.mode, self.acl), self.uid, self.gid)
-
-    def __str__(self) -> str:
-        return f"{self.mode:04o} {self.uid}:{self.gid}{' with an ACL' if self.acl else ''}"
-
-
-Condition: TypeAlias = tuple[Access, int]
-"""A user meets it if the inode grants him one of the permission bits. Its owner always does: he can change the mode."""
-
-
-class _Groups(NamedTuple):
-    """A condition for one user: he meets it in a group of ``allowed``, or if ``others`` and in none of ``denied``."""
-
-    allowed: frozenset[int]
-    denied: frozenset[int]
-    others: bool
-
-    def admit(self, groups: set[int]) -> bool:
-        return not groups.isdisjoint(self.allowed) or (self.others and groups.isdisjoint(self.denied))
-
-
-@lru_cache(maxsize=256)
-def lets_in_more(now: frozenset[Condition], before: Condition) -> bool:
-    """Whether a user can meet all conditions of ``now`` and not ``before``. Root and the agent's user don't count."""
-    if before in now:
-        return False
-    users = {_ANY_OTHER_USER}
-    for access, _ in (*now, before):
-        users.add(access.uid)
-        users.update(number for tag, _, number in acl_entries(access.acl) if tag == USER)
-    return any(
-        _some_groups_gain([_for_user(one, user) for one in now], _for_user(before, user))
-        for user in users - {0, os.geteuid()}
-    )
-
-
-def _for_user(condition: Condition, user: int) -> _Groups:
-    """The access check of acl(5) for one user."""
-    access, wanted = condition
-    entries = effective_entries(access.mode, access.acl)
-    own = next((bits for tag, bits, number in entries if tag == USER and number == user), None)
-    if user == access.uid or own is not None:
-        return _Groups(frozenset(), frozenset(), user == access.uid or bool((own or 0) & wanted))
-    groups = [(number if tag == GROUP else access.gid, bits & wanted) for tag, bits, number in entries if tag != USER]
-    allowed = frozenset(group for group, bits in groups if bits)
-    return _Groups(allowed, frozenset(group for group, _ in groups) - allowed, bool(access.mode & wanted))
-
-
-def _some_groups_gain(now: list[_Groups], before: _Groups) -> bool:
-    """Whether a set of groups meets all of ``now`` and not ``before``.
-
-    The union of two sets that meet a condition meets it too. So it is enough to try the largest such set.
-    """
-    groups = {group for one in (*now, before) for group in one.allowed | one.denied} - before.allowed
-    while (failed := next((one for one in now if not one.admit(groups)), None)) is not None:
-        if not failed.others:
-            return False
-        groups -= failed.denied
-    return not before.admit(groups)
+def read_access(fd: int, xattrs: Xattrs) -> Access:
+    """The permissions of an open directory. Raises OSError."""
+    status, lists = os.fstat(fd), dict(xattrs.read(fd))
+    acls = lists.get(ACCESS_ACL, b""), lists.get(DEFAULT_ACL, b"")
+    return Access(stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid, *acls)

@@ -19,6 +19,7 @@ import msgspec
 
 from l2sync.modtree import Entry, Kind, name
 from l2sync.modtree.acl import ACCESS_ACL, keeping_denials
+from l2sync.modtree.permissions import SET_ID
 from l2sync.store.owners.owner_map import NO_OWNER
 from l2sync.store.private_area import is_exposed
 
@@ -32,7 +33,6 @@ _Fd = TypeVar("_Fd", bound=int)
 _HOLD = os.O_PATH | os.O_NOFOLLOW
 _TYPES = {Kind.FIFO: stat.S_IFIFO, Kind.CHAR: stat.S_IFCHR, Kind.BLOCK: stat.S_IFBLK}
 _STICKY = stat.S_ISVTX
-_SET_ID = stat.S_ISUID | stat.S_ISGID
 
 
 def same_thing(found: os.stat_result, judged: os.stat_result) -> bool:
@@ -104,10 +104,9 @@ class FileHandle:
             raise Swapped(os.fsdecode(name(entry.path)))
         _give(entry, self.path, self.status, there, xattrs)
 
-    def narrow(self, mode: int) -> None:
-        """Clear the bits that ``mode`` lacks, and a file's set-id bits: a write may just have. Raises OSError."""
-        set_id = 0 if stat.S_ISDIR(self.status.st_mode) else _SET_ID
-        os.chmod(self.path, stat.S_IMODE(self.status.st_mode) & mode & ~set_id)
+    def give_rights(self, entry: Entry, there: Attributes, xattrs: Xattrs) -> None:
+        """As `give`, but the time stays, so the file may be written meanwhile. ``there``: its `attributes`."""
+        _give(entry, self.path, self.status, there, xattrs, has_time=False)
 
     def set_attribute(self, attribute: bytes, value: bytes) -> None:
         """Set one extended attribute. Raises OSError."""
@@ -200,10 +199,14 @@ def set_time(fd: int, mtime_ns: int) -> None:
     os.utime(fd, ns=(mtime_ns, mtime_ns))
 
 
-def _give(entry: Entry, file: int | bytes, status: os.stat_result, there: Attributes, xattrs: Xattrs) -> None:
+def _give(
+    entry: Entry, file: int | bytes, status: os.stat_result, there: Attributes, xattrs: Xattrs, has_time: bool = True
+) -> None:
     entry = xattrs.shown(entry)
     try:
         _set(entry, file, status, there, xattrs)
+        if has_time:
+            os.utime(file, ns=(entry.mtime_ns, entry.mtime_ns))
     except (OSError, ValueError, OverflowError):
         _put_back(entry, file, status, there, xattrs)
         raise
@@ -229,7 +232,7 @@ def narrowed(mode: int, wanted: int, moves: bool, acl: bytes | None) -> int:
     ``moves``: the owner changes, too. ``acl``: the access list that goes with ``mode``, and stays in force.
     """
     kept = keeping_denials(mode & wanted & ~_STICKY | (mode | wanted) & _STICKY, mode, acl or b"")
-    return kept & ~_SET_ID if moves else kept
+    return kept & ~SET_ID if moves else kept
 
 
 def _status(file: int | bytes) -> os.stat_result:
@@ -241,7 +244,7 @@ def _set(entry: Entry, file: int | bytes, status: os.stat_result, there: Attribu
 
     First the permissions go that the new mode lacks, and set-id bits if the owner changes. The owner comes before
     capabilities, because the kernel removes these when it changes. Access lists come before the mode: under a wider
-    mode, the old list would grant more. The time is last.
+    mode, the old list would grant more.
     """
     if NO_OWNER in (entry.uid, entry.gid):  # chown would leave the file with the owner that it has
         raise OSError(errno.EINVAL, "its owner or its group does not exist on this host")
@@ -260,4 +263,3 @@ def _set(entry: Entry, file: int | bytes, status: os.stat_result, there: Attribu
         mode = -1  # setting an access list changes the mode
     if entry.kind is not Kind.LINK and mode != entry.mode:
         os.chmod(file, entry.mode)
-    os.utime(file, ns=(entry.mtime_ns, entry.mtime_ns))

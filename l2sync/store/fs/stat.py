@@ -87,6 +87,13 @@ def as_racy(signed: bytes) -> bytes:
     return signed[:_RACY_BYTE] + bytes([signed[_RACY_BYTE] | _RACY_BIT]) + signed[_RACY_BYTE + 1 :]
 
 
+def outdated_signature(entry: Observation, status: os.stat_result) -> bytes:
+    """A racy signature for a file that a user has changed since it held the entry. It still names the inode."""
+    times = (*divmod(entry.mtime_ns, SECOND), *divmod(status.st_ctime_ns, SECOND))
+    mode = _TYPE_BITS[entry.kind] | entry.mode
+    return as_racy(_SIGNATURE.pack(status.st_ino, entry.size, *times, mode, entry.uid, entry.gid))
+
+
 def is_racy(signed: bytes) -> bool:
     """Whether a signature that is not empty has the flag of `as_racy`."""
     return bool(signed[_RACY_BYTE] & _RACY_BIT)

@@ -11,7 +11,7 @@ from typing import TypeAlias, TypeVar
 import msgspec
 
 from l2sync.modtree import CONTENT_NAME, Entry, Observation, excess_of_xattrs
-from l2sync.modtree.acl import ACCESS_ACL, ACLS, DEFAULT_ACL, GROUP, GROUP_OBJ, USER, acl_entries
+from l2sync.modtree.acl import ACCESS_ACL, ACLS, DEFAULT_ACL, GROUP, GROUP_OBJ, USER, acl_entries, mode_without_acl
 
 from .libc import suppress_errno
 
@@ -187,12 +187,6 @@ class Xattrs:
                 raise OSError(errno.E2BIG, "this file system has no room for its extended attributes") from error
             raise OSError(error.errno, f"its extended attributes cannot be set: {error.strerror}") from error
         return True
-
-
-def mode_without_acl(mode: int, acl: bytes) -> int:
-    """A mode that gives the owning group no more than the access list does."""
-    group = next((bits for tag, bits, _ in acl_entries(acl) if tag == GROUP_OBJ), 7)
-    return mode & ~((~group & 7) << 3)
 
 
 def _beyond_mode(attributes: Attributes) -> dict[bytes, object]:

@@ -20,7 +20,8 @@ from blake3 import blake3
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import ROOT, Kind, TreePath, parent
-from l2sync.store.fs.access import Access
+from l2sync.modtree.access import Access
+from l2sync.store.fs.access import read_access
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
@@ -91,7 +92,7 @@ class RecordBuilder:
         if row is not None and row.kind is Kind.DIR:
             access = indexed_access(row)
             return stricter(access, self._former[path]) if path in self._former else access
-        return Access.read(self._beneath.fd, self._beneath.home.xattrs) if path == ROOT else agent_only()
+        return read_access(self._beneath.fd, self._beneath.home.xattrs) if path == ROOT else agent_only()
 
 
 class RecordWriter:

@@ -5,10 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from l2sync.store.fs.access import ANY, Access, lets_in_more
-
-OPEN = Access(0o777, 0, 0)
-"""Permissions that keep nobody out."""
+from l2sync.modtree import access
+from l2sync.modtree.access import OPEN, Access
 
 
 def agent_only() -> Access:
@@ -17,18 +15,8 @@ def agent_only() -> Access:
 
 
 def opened_level(before: Sequence[Access], now: Sequence[Access], file: Access) -> int | None:
-    """The first level that kept out a user who could use ``file`` now; None if there is none.
-
-    ``before`` and ``now`` are the directories above the file, the root first. A user gains if he could not search one
-    of them, or could not list one that he can list now: in a directory with mode 0711, a name is a secret.
-    """
-    reach = frozenset({*((one, os.X_OK) for one in now), (file, ANY)})
-    for level, (old, new) in enumerate(zip(before, now, strict=True)):
-        if old != new and (
-            lets_in_more(reach, (old, os.X_OK)) or lets_in_more(reach | {(new, os.R_OK)}, (old, os.R_OK))
-        ):
-            return level
-    return None
+    """As `access.opened_level`. The agent's user doesn't count."""
+    return access.opened_level(before, now, file, (os.geteuid(),))
 
 
 def lets_more_through(before: Access, now: Access) -> bool:
@@ -44,5 +32,5 @@ def stricter(one: Access, other: Access) -> Access:
 
 
 def grants_more(before: Access, now: Access) -> bool:
-    """Whether a file's own permissions give a user a right that they did not give."""
-    return any(lets_in_more(frozenset({(now, bit)}), (before, bit)) for bit in (os.R_OK, os.W_OK, os.X_OK))
+    """As `access.grants_more`. The agent's user doesn't count."""
+    return access.grants_more(before, now, (os.geteuid(),))

@@ -16,7 +16,7 @@ import msgspec
 
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Kind, Target, TreePath, ancestors
-from l2sync.store.fs.access import Access
+from l2sync.modtree.access import Access
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import indexed_access
 

@@ -17,10 +17,10 @@ import msgspec
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import MS, SECOND
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
+from l2sync.modtree.access import OPEN, Access, lets_in_more
 from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.modtree.entry import deleted_content, had_other_acl
 from l2sync.modtree.replicas import lineage
-from l2sync.store.fs.access import Access, lets_in_more
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import FileHandle, make, with_attributes
@@ -39,7 +39,7 @@ from l2sync.store.staging.swap import Raced, put
 
 from .ancestor_records import read_record
 from .deletion_run import DeletionRun
-from .exposure import OPEN, agent_only, grants_more, opened_level
+from .exposure import agent_only, grants_more, opened_level
 from .kept import Kept
 from .restore_directories import CannotRestore, Level, RestoreDirectories
 from .versions import Keeping, content_of, deletions_of, kept_copies_of, kept_versions
@@ -339,7 +339,8 @@ def _as_kept(entry: Entry, own: Access) -> Entry:
 def _check_readers(kept: Kept, entry: Entry, own: Access) -> None:
     """Raise CannotRestore if a new owner or group of a kept version could read what was closed to them."""
     now = Access.of(entry)
-    if (now.uid, now.gid) != (own.uid, own.gid) and lets_in_more(frozenset({(now, os.R_OK)}), (own, os.R_OK)):
+    is_given_away = (now.uid, now.gid) != (own.uid, own.gid)
+    if is_given_away and lets_in_more(frozenset({(now, os.R_OK)}), (own, os.R_OK), (os.geteuid(),)):
         raise CannotRestore(
             f"it was {own}, but its kept version was given to {now.uid}:{now.gid}, as by chown -R; "
             f"restore it on another host, or {_by_hand(kept)}"

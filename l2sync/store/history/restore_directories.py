@@ -12,7 +12,8 @@ import msgspec
 
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, name, parent
-from l2sync.store.fs.access import Access
+from l2sync.modtree.access import Access
+from l2sync.store.fs.access import read_access
 from l2sync.store.fs.file_handle import make, narrowed, set_time
 from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.open_directories import Directories
@@ -100,7 +101,7 @@ class RestoreDirectories:
             self._vouched.add(path)
             access = indexed_access(row)
         else:
-            access = Access.read(self._directories.get(path), self._beneath.system(path).xattrs)
+            access = read_access(self._directories.get(path), self._beneath.system(path).xattrs)
             # No other host has this one yet. It will be sent with the file, and is as we would have made it.
             if (row is None or not row.alive) and (path == ROOT or access == Access.of(self._as_it_was(path))):
                 self._vouched.add(path)

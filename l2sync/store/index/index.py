@@ -25,6 +25,7 @@ from l2sync.modtree import (
     tree_path,
     unpack_entry,
 )
+from l2sync.modtree.codec import DOT_COUNT_AT, RIGHTS_AT
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import NEW_CONTENT, SUPERSEDING, Comparison, Relation
 from l2sync.store.owners.owner_map import OwnerMap
@@ -237,6 +238,15 @@ class Index(Database):
         """Every existing path that contains these bytes."""
         found = self._db.execute("SELECT path FROM entry WHERE instr(path, ?) AND kind<>0", (part,))
         return [TreePath(path) for (path,) in found]
+
+    def private(self) -> Iterator[Entry]:
+        """At least all files without rights for group and others that have several dots. It reads all rows."""
+        is_private = f"substr(packed, {RIGHTS_AT.start + 2}, 1) IN (x'00', x'40', x'80', x'c0')"
+        has_several = f"substr(packed, {DOT_COUNT_AT + 1}, 1) > x'01'"
+        is_compressed = f"substr(packed, 1, 1) <> x'{FORMAT:02x}'"
+        condition = f"kind NOT IN (0, 2) AND ({is_private} AND {has_several} OR {is_compressed})"
+        query = f"SELECT packed FROM entry WHERE {condition}"
+        return (unpack_entry(expand(packed))[0] for (packed,) in self._db.execute(query))
 
     def children(self, directory: TreePath) -> dict[TreePath, bytes]:
         """Signatures of the existing children of a directory. Deeper paths are skipped, not read."""

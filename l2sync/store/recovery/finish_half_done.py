@@ -16,11 +16,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
 
 from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, ancestors, may_follow, name, parent
+from l2sync.modtree.access import Access
 from l2sync.modtree.acl import without_mask
 from l2sync.modtree.opened_directory import relies_on
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.unshare import part
-from l2sync.store.fs.access import Access
+from l2sync.store.fs.access import read_access
 from l2sync.store.fs.file_handle import FileHandle, give_open, narrowed, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import (
@@ -204,7 +205,7 @@ class Finishing:
     def _exceeds(self, entry: Entry) -> bool:
         """Whether a directory on disk admits a user whom this entry of it keeps out."""
         xattrs = self._beneath.system(entry.path).xattrs
-        now = Access.read(self._directories.get(entry.path), xattrs)
+        now = read_access(self._directories.get(entry.path), xattrs)
         return entry.kind is Kind.DIR and lets_more_through(Access.of(xattrs.shown(entry)), now)
 
     def _names(self, before: Entry) -> int:

@@ -4,12 +4,19 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Mapping
+from contextlib import suppress
 from itertools import chain
 from operator import attrgetter
 
-from l2sync.modtree import Kind, Observation, TreePath, ancestors
-from l2sync.modtree.opened_directory import is_marked
+from msgspec.structs import astuple
+
+from l2sync.modtree import Kind, Observation, TreePath, ancestors, name
+from l2sync.modtree.rights_version import ChangedInPlace, rights
+from l2sync.store.fs.file_handle import FileHandle
+from l2sync.store.fs.holdings import is_same_inode
+from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import NOT_THERE, Swapped
+from l2sync.store.fs.stat import signed_inode
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 
@@ -59,13 +66,28 @@ class Conclusions:
         seen, sig, before = sighting.seen, sighting.signature, sighting.before
         self.concluded.add(seen.path)
         same = before is not None and before.same_state(seen)
-        # A restricted file differs from its twin only in its rights, which the node would give back without a write.
-        if before is not None and (same or is_marked(before)) and self._is_rename_target(sighting):
+        if same and self._is_rename_target(sighting):
             rewritten_paths(self.found).add(seen.path)
         elif same and not self.reported_otherwise(seen.path):
             self.found.refreshed.append((seen.path, sig))
             return
+        elif before is not None and rights(before) != rights(seen) and self._has_kept_inode(sighting, before):
+            seen = ChangedInPlace(*astuple(seen))
         self.conclude_new({seen.path: (sig, seen)})
+
+    def _has_kept_inode(self, sighting: Sighting, before: Observation) -> bool:
+        known = sighting.row.signature if sighting.row is not None else b""
+        if not signed_inode(known) or signed_inode(known) != signed_inode(sighting.signature):
+            return False
+        if before.uid == sighting.seen.uid:  # if the number was reused, it was by a user who could have run chmod
+            return True
+        with (
+            suppress(OSError),
+            Directories(self._beneath) as directories,
+            FileHandle(name(before.path), directories.holder(before.path)) as file,
+        ):
+            return is_same_inode(file, known)
+        return False
 
     def _is_rename_target(self, sighting: Sighting) -> bool:
         # A hard link shares its inode with a deleted path without any rename.

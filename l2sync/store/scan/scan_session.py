@@ -264,7 +264,7 @@ class ScanSession:
         )
 
     def _note_errors(self, paths: Set[TreePath], found: ScanResult) -> None:
-        # A file may also be read with its directory. Else an opening of that would restrict what has just been read.
+        # A file may also be read with its directory.
         if self.unreadable:
             unpack_files(found)
         signed = (found.signatures[path][1] for path in self.unreadable if path in found.signatures)

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from l2sync.modtree import TreePath
-from l2sync.modtree.codec import packed_attributes, unpack_scanned
+from l2sync.modtree.codec import RIGHTS_AT, packed_attributes, unpack_scanned
 from l2sync.native.batch_loops import inspect_entries, scan_files
 from l2sync.native.files_twin import ScannedFile
 from l2sync.store.fs.timestamp_granularity import start_of_tick
@@ -77,13 +77,13 @@ class SmallFileReader:
     def _sightings(
         self, read: Mapping[TreePath, ScannedFile], rows: Mapping[TreePath, Row], known: Mapping[TreePath, bytes]
     ) -> list[Sighting]:
-        """The files that have the content of their rows, or show the nearest time to theirs. Raises OSError."""
+        """The files with their rows' content, with other rights, or with the nearest time to theirs. Raises OSError."""
         sightings = list[Sighting]()
         for path in filter(rows.__contains__, read):
             (sig, packed, chunks, _), row = read[path], rows[path]
             shown = packed_attributes(packed)[3]
             mtime_ns = self._beneath.home.times.seen(shown, packed_attributes(row.packed)[3])
-            if mtime_ns != shown or chunks == known[path]:
+            if mtime_ns != shown or chunks == known[path] or packed[RIGHTS_AT] != row.packed[RIGHTS_AT]:
                 sightings.append(Sighting(replace(unpack_scanned(packed), mtime_ns=mtime_ns), sig, row, row.entry()))
         return sightings
 

@@ -14,8 +14,8 @@ from typing import NewType
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Kind, TreePath, ancestors, has_copy_name, parent
+from l2sync.modtree.access import Access
 from l2sync.modtree.acl import ACCESS_ACL, acl_entries
-from l2sync.store.fs.access import Access
 from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped

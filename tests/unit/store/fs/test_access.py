@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from l2sync.modtree.access import Access, lets_in_more
 from l2sync.modtree.acl import ACCESS_ACL
-from l2sync.store.fs.access import Access, lets_in_more
+from l2sync.store.fs.access import read_access
 from l2sync.store.fs.xattrs import Xattrs
 
 USERS, GROUPS, NOBODY = (101, 102), (201, 202, 203), 999
@@ -34,7 +35,7 @@ def random_directory(path: Path, draw: random.Random) -> Access:
         os.setxattr(path, ACCESS_ACL, struct.pack("<I", 2) + b"".join(packed))
     fd = os.open(path, os.O_RDONLY)
     try:
-        return Access.read(fd, Xattrs.all_kept())
+        return read_access(fd, Xattrs.all_kept())
     finally:
         os.close(fd)
 

@@ -1,0 +1,157 @@
+"""The union and the intersection of two versions' modes and ACLs, and the confinement of a file. Pure.
+
+Entries don't tell a user's groups, so all of it works entry by entry, as ``chmod`` and ``setfacl`` do.
+"""
+
+from __future__ import annotations
+
+import stat
+from collections.abc import Callable
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from .access import Access
+from .acl import (
+    ACLS,
+    GROUP,
+    OTHERS,
+    OWNER,
+    OWNING_GROUP,
+    SEARCH,
+    USER,
+    Grants,
+    grants_of,
+    is_extended,
+    keeping_denials,
+    mode_of,
+    pack_grants,
+    with_mode,
+)
+from .entry import Observation
+from .owner_names import Account, AccountKind, map_ids, names_in, with_names
+
+T = TypeVar("T", bound=Observation)
+SET_ID = stat.S_ISUID | stat.S_ISGID
+_STICKY = stat.S_ISVTX
+_BITS = 0o777
+
+
+def with_access(entry: T, access: Access, *sources: Observation) -> T:
+    """The entry with these permissions. ``sources``: other entries that may have the names of their accounts."""
+    xattrs = sorted([*(pair for pair in entry.xattrs if pair[0] not in ACLS), *access.xattrs])
+    changed = replace(entry, mode=access.mode, uid=access.uid, gid=access.gid, xattrs=tuple(xattrs))
+    names = names_in(entry) | {key: name for source in sources for key, name in names_in(source).items()}
+    used = set[Account]()
+
+    def note(kind: AccountKind, number: int) -> int:
+        if (kind, number) in names:
+            used.add(Account(kind, names[kind, number]))
+        return number
+
+    return with_names(map_ids(changed, note), used) if names else changed
+
+
+def revokes(old: Access, new: Access) -> bool:
+    """Whether a change of mode or ACLs may take a right from somebody. Owner and group are not compared."""
+    if old.mode & ~new.mode & SET_ID or new.mode & ~old.mode & _STICKY or (old.default_acl and not new.default_acl):
+        return True
+    pairs = [(grants_of(old.mode, old.acl), grants_of(new.mode, new.acl))]
+    pairs += [(_of_default(old), _of_default(new))] if old.default_acl else []
+    return any(_common(before, after) != before for before, after in pairs)
+
+
+def union(first: Access, second: Access) -> Access:
+    """The first permissions with all that the second grant."""
+    return _combined(first, second, first.mode | second.mode, _either)
+
+
+def intersection(first: Access, second: Access) -> Access:
+    """The first permissions without all that the second deny."""
+    mode = first.mode & second.mode | (first.mode | second.mode) & _STICKY
+    return _combined(first, second, mode, _common)
+
+
+def _combined(first: Access, second: Access, mode: int, combine: Callable[[Grants, Grants], Grants]) -> Access:
+    default = first.default_acl or second.default_acl
+    if second.default_acl not in (b"", default):
+        default = pack_grants(combine(_of_default(first), _of_default(second)))
+    if with_mode(first.acl, mode) == with_mode(second.acl, mode):  # entries that the mask hides stay, as with chmod
+        mode = keeping_denials(keeping_denials(mode, first.mode, first.acl), second.mode, second.acl)
+        return first._replace(mode=mode, acl=with_mode(first.acl, mode), default_acl=default)
+    grants = combine(grants_of(first.mode, first.acl), grants_of(second.mode, second.acl))
+    return _granting(first._replace(mode=mode, default_acl=default), grants)
+
+
+def _of_default(access: Access) -> Grants:
+    return grants_of(mode_of(access.default_acl), access.default_acl)
+
+
+def _either(first: Grants, second: Grants) -> Grants:
+    return {key: first.get(key, 0) | second.get(key, 0) for key in first.keys() | second.keys()}
+
+
+def _common(first: Grants, second: Grants) -> Grants:
+    """An entry of only one side goes, since the other may have removed it. But not if it denies a right."""
+    common = {key: first[key] & second[key] for key in first.keys() & second.keys()}
+    of_groups = 0
+    for key, bits in common.items():
+        of_groups |= bits if key == OWNING_GROUP or key[0] == GROUP else 0
+    others, both = common[OTHERS], first | second
+    for key in first.keys() ^ second.keys():
+        unnamed = others | of_groups if key[0] == USER else others
+        if unnamed & ~both[key]:
+            common[key] = both[key] & others
+    return common
+
+
+def _granting(access: Access, grants: Grants) -> Access:
+    acl = pack_grants(grants)
+    return access._replace(mode=access.mode & ~_BITS | mode_of(acl), acl=acl if is_extended(grants) else b"")
+
+
+def confined(file: Access, directory: Access) -> Access:
+    """A file's permissions without the access that a directory above it withholds (decision 157).
+
+    Whom the directory admits keeps his rights, by the file's group or by an ACL entry. So do the file's owner, and a
+    user or group that the file prefers to others, if he may get in as the member of some group.
+    """
+    own, entrance = _by_id(file), _by_id(directory)
+    admitted = {key for key, bits in entrance.items() if bits & SEARCH} - {OWNER}
+    has_group = any(tag == GROUP for tag, _ in admitted)
+    if OTHERS in admitted:
+        grants = own | dict.fromkeys(entrance.keys() - admitted - {OWNER}, 0)
+    else:
+        grants = {key: bits for key, bits in own.items() if has_group and bits != own[OTHERS]}
+        grants |= {key: own.get(key, own[OTHERS]) for key in admitted}
+        grants |= {key: 0 for key in entrance.keys() - admitted if has_group and key[0] == USER}
+        grants |= {OWNER: own[OWNER], OTHERS: 0}
+    grants.pop((USER, directory.uid), None)
+    if bits := _of_owner(directory, own, grants):
+        grants[USER, directory.uid] = bits
+    for user in (0, file.uid):
+        grants.pop((USER, user), None)
+    # A group of its own needs no ACL, which a file system may lack. A set-id bit would pass to that group.
+    is_regrouped = (GROUP, file.gid) not in grants and grants.get((GROUP, directory.gid)) and not file.mode & SET_ID
+    gid = directory.gid if is_regrouped else file.gid
+    grants[OWNING_GROUP] = grants.pop((GROUP, gid), 0)
+    return _granting(file._replace(gid=gid), grants)
+
+
+def _by_id(access: Access) -> Grants:
+    """Grants in which the owning group counts as a named one."""
+    grants = grants_of(access.mode, access.acl)
+    grants[GROUP, access.gid] = grants.pop(OWNING_GROUP) | grants.get((GROUP, access.gid), 0)
+    return grants
+
+
+def _of_owner(directory: Access, former: Grants, grants: Grants) -> int:
+    """The bits of the entry that a directory's owner needs in a confined file's ``grants``; 0 if he needs none."""
+    user, group = (USER, directory.uid), (GROUP, directory.gid)
+    if user in former:
+        return former[user]
+    if directory.uid != directory.gid:
+        return 0 if grants[OTHERS] else former[OTHERS]
+    # A user is taken for a member of the group that has his id, as www-data is.
+    bits = former.get(group, former[OTHERS])
+    return 0 if grants.get(group, grants[OTHERS]) == bits else bits

@@ -1,0 +1,40 @@
+"""Confines the entries that another host could not know when it opened a directory above them (decision 157). Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from l2sync.base.display_path import display_path
+from l2sync.modtree import TreePath, covers
+from l2sync.modtree.opened_directory import exposes, opens
+from l2sync.modtree.rights_version import as_confined
+from l2sync.node.base.context import Context
+from l2sync.node.tree.shared_tree import SharedTree
+
+from .merge_plan import MergePlan
+
+
+def confine(ctx: Context, shared: SharedTree, plan: MergePlan, unknown: Mapping[TreePath, Iterable[TreePath]]) -> None:
+    """Add the confined entries to a plan. ``unknown``: for each opening, the topmost paths that its writer lacks."""
+    confined = set[TreePath]()
+    for directory, paths in sorted(unknown.items(), reverse=True):
+        old, new = plan.standing(directory), plan.view(directory)
+        if old is None or new is None or not opens(old, new):
+            continue
+        for path in sorted({*paths, *_own_copies(shared, plan, directory)}):
+            entry = plan.view(path)
+            is_exposed = entry is not None and entry.version.dots and exposes(old, new, entry)
+            if entry is not None and is_exposed and (narrower := as_confined(entry, old)) is not entry:
+                plan.take(narrower)
+                confined.add(path)
+    if confined:
+        first = display_path(min(confined))
+        ctx.notify("files_restricted", "warning", tree=shared.name, count=len(confined), path=first)
+
+
+def _own_copies(shared: SharedTree, plan: MergePlan, directory: TreePath) -> list[TreePath]:
+    """The conflict copies of what a joining host has found in a directory of its own."""
+    if not shared.withholds(directory):
+        return []
+    planned = (path for copies in plan.conflict_copies.values() for path in copies)
+    return [path for path in (*filter(shared.withholds, shared.tree.conflicts), *planned) if covers(directory, path)]
