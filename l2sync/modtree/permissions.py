@@ -92,16 +92,17 @@ def _either(first: Grants, second: Grants) -> Grants:
 
 
 def _common(first: Grants, second: Grants) -> Grants:
-    """An entry of only one side goes, since the other may have removed it. But not if it denies a right."""
+    """An entry of only one side keeps what the other side gives to others. It goes if it then makes no difference."""
     common = {key: first[key] & second[key] for key in first.keys() & second.keys()}
     of_groups = 0
     for key, bits in common.items():
         of_groups |= bits if key == OWNING_GROUP or key[0] == GROUP else 0
-    others, both = common[OTHERS], first | second
-    for key in first.keys() ^ second.keys():
-        unnamed = others | of_groups if key[0] == USER else others
-        if unnamed & ~both[key]:
-            common[key] = both[key] & others
+    others = common[OTHERS]
+    for named, unnamed in (first, second), (second, first):
+        for key in named.keys() - unnamed.keys():
+            is_denial = (others | of_groups if key[0] == USER else others) & ~named[key]
+            if is_denial or named[key] & unnamed[OTHERS] != others:
+                common[key] = named[key] & unnamed[OTHERS]
     return common
 
 

@@ -64,8 +64,7 @@ def with_rights_version(new: Entry, old: Entry | None, in_place: bool = False) -
     """A write over ``old``, with marks if it has other rights. ``in_place``: see `ChangedInPlace`."""
     if old is None or new.deleted or new.found or _has_rights_of(new, old):
         return new
-    # A directory is known by its path.
-    if old.kind is not new.kind or not (in_place or new.kind is Kind.DIR):
+    if old.kind is not new.kind or not in_place:
         return replace(new, version=_with_mark(new.version, _REPLACEMENTS, new.dot))
     version = _with_new_owners(new.version, old, new)
     (before, old_capability), (after, capability) = rights(old), rights(new)
@@ -135,7 +134,10 @@ def unseen_changes(entry: Entry, other: Entry) -> Changes:
 def is_changed_in_place(old: Entry, new: Entry) -> bool:
     """Whether marks show that a later version's other rights were set on the inode, by root or its owner."""
     changes = unseen_changes(new, old)
-    return any(changes) and not changes.replacement and (changes.owner or new.uid == old.uid)
+    if not any(changes) or changes.replacement or (new.uid != old.uid and not changes.owner):
+        return False
+    # Another host may have made a file of its own with the same content.
+    return new.kind is Kind.DIR or new.dot == old.dot or has_seen_content(old, new)
 
 
 def has_seen_content(entry: Entry, other: Entry) -> bool:

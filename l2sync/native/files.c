@@ -190,7 +190,7 @@ static int stat_beneath(const struct call *call, struct item *file) {
 
 static void put_signature(uint8_t *to, const struct stat *status) {
     to = put_big_endian(to, S_ISDIR(status->st_mode) ? 0 : status->st_ino, 8);
-    to = put_big_endian(to, S_ISDIR(status->st_mode) ? 0 : status->st_size, 8);
+    to = put_big_endian(to, S_ISDIR(status->st_mode) ? status->st_ino : (uint64_t)status->st_size, 8);
     to = put_big_endian(put_big_endian(to, status->st_mtim.tv_sec, 8), status->st_mtim.tv_nsec, 4);
     to = put_big_endian(put_big_endian(to, status->st_ctim.tv_sec, 8), status->st_ctim.tv_nsec, 4);
     to = put_big_endian(to, status->st_mode, 4);

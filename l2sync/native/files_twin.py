@@ -185,7 +185,7 @@ def _read_signature(directory: int, name: bytes, crossing: bool) -> bytes:
 
 def signature(status: os.stat_result) -> bytes:
     """See store/fs/stat."""
-    identity = (0, 0) if stat.S_ISDIR(status.st_mode) else (status.st_ino, status.st_size)
+    identity = (0, status.st_ino) if stat.S_ISDIR(status.st_mode) else (status.st_ino, status.st_size)
     times = (*divmod(status.st_mtime_ns, _SECOND), *divmod(status.st_ctime_ns, _SECOND))
     return _SIGNATURE.pack(*identity, *times, status.st_mode, status.st_uid, status.st_gid)
 

@@ -12,6 +12,7 @@ import msgspec
 from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath, fault, pack_entry, to_entry
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 from l2sync.modtree.packed_merge import SUPERSEDING, Comparison, Relation
+from l2sync.modtree.rights_version import ChangedInPlace, with_rights_version
 from l2sync.native.batch_loops import inspect_entries
 from l2sync.store import CommitResult, TreeOptions, TreeStore
 
@@ -20,6 +21,9 @@ _numbers = itertools.count(1)
 
 class Replica:
     """A tree, its store, and the entries that a node would hold of it."""
+
+    marks_rights = False
+    """Whether its versions show changes of rights, as a node's do. Else receivers take each for a replacement."""
 
     def __init__(self, base: Path, name: str, options: TreeOptions) -> None:
         self.name = name
@@ -50,7 +54,9 @@ class Replica:
         for seen in observations:
             self.counter += 1
             old = self.entries.get(seen.path)
-            made.append(to_entry(seen, old, self.store.replica, self.counter, self.name))
+            entry = to_entry(seen, old, self.store.replica, self.counter, self.name)
+            in_place = isinstance(seen, ChangedInPlace)
+            made.append(with_rights_version(entry, old, in_place) if self.marks_rights else entry)
         self.store.persist(as_on_the_wire(made), self.counter)
         self.entries.update((entry.path, entry) for entry in made)
         return made

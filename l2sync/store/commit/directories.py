@@ -6,23 +6,20 @@ import contextlib
 import errno
 import os
 import stat
-import time
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 
 import msgspec
 
 from l2sync.base.display_path import display_path
-from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, name
 from l2sync.modtree.access import Access, lets_in_more
 from l2sync.modtree.acl import ACCESS_ACL, without_mask
+from l2sync.modtree.rights_version import was_confined
 from l2sync.store.fs.access import read_access
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import FileHandle, give_open, make, narrowed, restrict, same_thing, set_time
 from l2sync.store.fs.holdings import is_same_inode
-from l2sync.store.fs.in_use import has_writer
-from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
 from l2sync.store.fs.stat import kind_of, owner_of, signature, signed_owner, without_ctime
@@ -37,7 +34,7 @@ from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put
 
 from .expendable import clear
-from .in_place import InPlace
+from .in_place import InPlace, is_same_directory
 from .job import Job
 from .touched_directories import FOR_ALL
 from .unsynced_entries import Opening, UnsyncedEntries
@@ -45,9 +42,10 @@ from .unsynced_entries import Opening, UnsyncedEntries
 NOT_EMPTY = (errno.ENOTEMPTY, errno.EEXIST)
 """Errors of removing or replacing a directory that isn't empty."""
 _Child = tuple[TreePath, os.stat_result, bytes | None]
-_Filter = Callable[[TreePath, os.stat_result], bool]
-_SCANNED_WITHIN = 10 * SECOND
-"""A file that the index still lacks after so long (ns) is one that scans can't report."""
+_HOLDS_MORE = (
+    "another host has replaced it, and it contains files that are not synced or don't belong to its new owner: "
+    "move them, or set owner and mode by hand"
+)
 
 
 class Unsynced(Exception):
@@ -184,8 +182,9 @@ class CommitDirectories:
         try:
             if not is_suspended:
                 check()
-                if not self._inplace.directory(entry, before):
-                    self._check_content(job)
+                is_safe = self._inplace.directory(entry, before) or is_same_directory(job, directory)
+                if not is_safe and self._holds_more(job, directory):
+                    raise Unsynced(_HOLDS_MORE)
                 if is_opened:
                     self._protect_unsynced(before, entry)
             widens = is_opened or grants_more(Access.of(before), Access.of(entry))
@@ -242,37 +241,37 @@ class CommitDirectories:
         former = [self._opened.get(one, access) for one, access in zip(above, now, strict=True)]
         return opened_level(former, now, Access.of(before)) is not None
 
-    def _check_content(self, job: Job) -> None:
-        """Raise Raced or Unsynced if a directory holds what the index lacks: it may be another one by now.
+    def _holds_more(self, job: Job, directory: int) -> bool:
+        """Whether a directory holds anything that the index lacks or that isn't its new owner's. What this commit put
+        there doesn't count.
 
-        If the directory was closed to others, this covers all levels, since all of it becomes visible.
+        If the directory was closed to others, this covers all levels, since all of it becomes visible. Raises Raced if
+        a file directly in it isn't the one that the index knows: a user may have exchanged the directory to have
+        another one opened.
         """
-        assert job.status is not None, "it has attributes to change"
-        ended, is_closed = self._ended().union(self.suspended), job.status.st_mode & FOR_ALL != FOR_ALL
-
-        def enters(path: TreePath, _: os.stat_result) -> bool:
-            return is_closed and not self._ignore(path, True)
-
-        for path, found, known in self._descendants(job.path, job.status, enters):
-            if path in ended or self._is_accounted_for(path, found, known):
+        ended, status = self._ended().union(self.suspended), job.status
+        closed = status is not None and status.st_mode & FOR_ALL != FOR_ALL
+        owner = job.entry.uid if closed and status is not None and status.st_uid != job.entry.uid else None
+        for child, found, known in self._children(job.path, directory):
+            if child in ended and not stat.S_ISDIR(found.st_mode):
                 continue
-            if known is not None or time.time_ns() - found.st_ctime_ns < _SCANNED_WITHIN:
+            is_anothers = owner not in (None, found.st_uid) and not self._is_confined(child)
+            if child not in ended and (known is None or is_anothers):
+                return True
+            is_changed = not stat.S_ISDIR(found.st_mode) and not _is_known(found, known)
+            if is_changed and (closed or not _is_same_file(name(child), directory, known or b"")):
                 raise Raced
-            raise Unsynced(f"{display_path(path)} in it is not synced: move that, or set owner and mode by hand")
+            below = self._descendants(child, found) if closed and stat.S_ISDIR(found.st_mode) else ()
+            if any(path not in ended and not _is_known(seen, indexed) for path, seen, indexed in below):
+                return True
+        return False
 
-    def _is_accounted_for(self, path: TreePath, found: os.stat_result, known: bytes | None) -> bool:
-        """Whether what was found is what the index knows, is being written, or is left to `UnsyncedEntries`."""
-        if known is None:
-            is_ignored = self._ignore(path, stat.S_ISDIR(found.st_mode)) or not kind_of(found, self._special)
-            return is_ignored or has_writer(name(path), self._directories.holder(path))
-        if stat.S_ISDIR(found.st_mode) or without_ctime(signature(found)) == without_ctime(known):
-            return True
-        with FileHandle(name(path), self._directories.holder(path)) as file:  # such as a log that has grown
-            is_alike = file.status.st_nlink == 1 and owner_of(file.status) == signed_owner(known)
-            return is_alike and is_same_inode(file, known)
+    def _is_confined(self, path: TreePath) -> bool:
+        entry = self._index.entry(path)
+        return entry is not None and entry.found and was_confined(entry, None)
 
-    def _descendants(self, path: TreePath, seen: os.stat_result, enters: _Filter) -> Iterator[_Child]:
-        """As `_children`, at any depth, in the subdirectories that the filter accepts."""
+    def _descendants(self, path: TreePath, seen: os.stat_result) -> Iterator[_Child]:
+        """As `_children`, at any depth."""
         waiting = [(path, seen)]
         while waiting:
             path, seen = waiting.pop()
@@ -280,7 +279,7 @@ class CommitDirectories:
                 if not same_thing(os.fstat(fd), seen):
                     raise Raced
                 children = list(self._children(path, fd))
-            waiting += (child[:2] for child in children if stat.S_ISDIR(child[1].st_mode) and enters(*child[:2]))
+            waiting += (child[:2] for child in children if stat.S_ISDIR(child[1].st_mode))
             yield from children
 
     def _children(self, path: TreePath, directory: int) -> Iterator[_Child]:
@@ -289,10 +288,8 @@ class CommitDirectories:
         tops = {system.top: system.fd for system in self._beneath.systems}
         for base in map(os.fsencode, os.listdir(rewound(directory))):
             child = TreePath(prefix + base)
-            status = None
-            with suppress_errno(errno.ENOENT, errno.EXDEV):  # it is gone, or a skipped mount
-                status = os.fstat(tops[child]) if child in tops else stat_beneath(directory, base)
-            if status is not None and not annexes_of(self._beneath).has(base, status):
+            status = os.fstat(tops[child]) if child in tops else stat_beneath(directory, base)
+            if not annexes_of(self._beneath).has(base, status):
                 yield child, status, known.get(child)
 
     def remove(self, job: Job, directory: int) -> bool:
@@ -331,6 +328,20 @@ class CommitDirectories:
                 elif kind_of(status, self._special) and not self._ignore(child, item.is_dir()):
                     return None
         return reason
+
+
+def _is_known(found: os.stat_result, known: bytes | None) -> bool:
+    """Whether what was found is what the index knows. A directory only has to be in the index."""
+    if known is None or stat.S_ISDIR(found.st_mode):
+        return known is not None
+    return without_ctime(signature(found)) == without_ctime(known)
+
+
+def _is_same_file(child: bytes, directory: int, known: bytes) -> bool:
+    """Whether a file has the inode, mode and owner of a signature, as a log has that is being written."""
+    with FileHandle(child, directory) as held:
+        is_alike = held.status.st_nlink == 1 and owner_of(held.status) == signed_owner(known)
+        return is_alike and is_same_inode(held.fd, known)
 
 
 def _narrower(former: Access, wanted: Access) -> Iterator[Access]:

@@ -14,9 +14,12 @@ from collections.abc import Iterable, Mapping
 from l2sync.modtree import ROOT, Entry, TreePath, directories_above, parent
 from l2sync.modtree.permissions import SET_ID
 from l2sync.modtree.rights_version import is_changed_in_place
+from l2sync.store.fs.holdings import is_same_inode
 from l2sync.store.fs.stat import signed_owner
 from l2sync.store.fs.xattrs import CAPABILITY
 from l2sync.store.index.index import Index, Row
+
+from .job import Job
 
 _OTHERS_WRITE = 0o022
 _ROOT_ONLY = -1
@@ -91,6 +94,13 @@ class InPlace:
         return bool(states) and all(
             uid in ours and (not mode & _OTHERS_WRITE or bool(mode & stat.S_ISVTX)) for mode, uid in states
         )
+
+
+def is_same_directory(job: Job, directory: int) -> bool:
+    """Whether a job's directory has kept its inode on the origin, and is the indexed inode here. Raises OSError."""
+    if job.before is None or job.row is None or not is_changed_in_place(job.before, job.entry):
+        return False
+    return is_same_inode(directory, job.row.signature)
 
 
 def _capability(entry: Entry) -> bytes | None:

@@ -10,7 +10,7 @@ from enum import Enum, auto
 
 import msgspec
 
-from l2sync.modtree import ROOT, Kind, name
+from l2sync.modtree import ROOT, Entry, Kind, name
 from l2sync.modtree.access import Access
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.holdings import is_already, is_same_inode, read_again
@@ -23,6 +23,7 @@ from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.staging.swap import Raced
 
 from .content_sources import ContentSources
+from .in_place import is_same_directory
 from .job import Job
 from .link_plan import LinkPlan, inode
 from .masked_writes import MaskedWrites
@@ -83,7 +84,7 @@ class PreconditionCheck:
         is_replaced = row is not None and signed_inode(row.signature) not in (0, signed_inode(signature(status)))
         if job.before is not None and not is_replaced and is_already(job.before, status, self._directories):
             return Precondition.FREE
-        is_free = self._closes_busy_directory(job, status) or self._is_only_written(job)
+        is_free = self._may_change_busy_directory(job, status) or self._is_only_written(job)
         return Precondition.FREE if is_free else Precondition.CHANGED
 
     def _is_only_written(self, job: Job) -> bool:
@@ -105,19 +106,19 @@ class PreconditionCheck:
         shown = xattrs.shown(job.before)
         if owner_of(file.status) != (shown.mode, shown.uid, shown.gid) or attributes != xattrs.kept(shown.xattrs):
             return False
-        return is_same_inode(file, job.row.signature)
+        return is_same_inode(file.fd, job.row.signature)
 
-    def _closes_busy_directory(self, job: Job, status: os.stat_result) -> bool:
-        """Whether a job only takes rights from a directory that only has a new time, as while files are put into it."""
+    def _may_change_busy_directory(self, job: Job, status: os.stat_result) -> bool:
+        """Whether a job may give other rights to a directory that only has a new time, as while files are put into it.
+
+        It may if it only takes rights away, or if the directory is the same on both hosts.
+        """
         before, entry = job.before, job.entry
         if before is None or not before.kind is entry.kind is Kind.DIR:
             return False
-        if (entry.uid, entry.gid, entry.xattrs) != (before.uid, before.gid, before.xattrs):
+        if not is_already(msgspec.structs.replace(before, mtime_ns=status.st_mtime_ns), status, self._directories):
             return False
-        lost = before.mode & ~entry.mode
-        if not lost or lost & ~0o777 or grants_more(Access.of(before), Access.of(entry)) or entry.mode & ~before.mode:
-            return False
-        return is_already(msgspec.structs.replace(before, mtime_ns=status.st_mtime_ns), status, self._directories)
+        return _only_narrows(before, entry) or is_same_directory(job, self._directories.get(job.path))
 
     def check_name(self, job: Job) -> None:
         """Read a file again that holds the entry's content by its name only (decision 88).
@@ -143,3 +144,11 @@ class PreconditionCheck:
     def is_so(self, job: Job, status: os.stat_result) -> bool:
         """Whether the path shows the target's attributes on the inode that the commit put there or changed."""
         return same_attributes(job.entry, status, self._beneath.system(job.path)) and job.is_inode(status)
+
+
+def _only_narrows(before: Entry, entry: Entry) -> bool:
+    if (entry.uid, entry.gid, entry.xattrs) != (before.uid, before.gid, before.xattrs):
+        return False
+    lost = before.mode & ~entry.mode
+    gains = entry.mode & ~before.mode or grants_more(Access.of(before), Access.of(entry))
+    return bool(lost) and not lost & ~0o777 and not gains

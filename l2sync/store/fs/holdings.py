@@ -13,7 +13,7 @@ from .chunker import Read, Unsettled, hash_file
 from .file_handle import FileHandle, same_thing
 from .open_directories import Directories
 from .openat import Swapped
-from .stat import same_attributes, signed_ctime, signed_inode
+from .stat import same_attributes, signed_ctime, signed_identity
 from .statx import birth_time
 from .xattrs import Xattrs
 
@@ -44,12 +44,12 @@ def is_already(entry: Entry, status: os.stat_result, directories: Directories, r
         return False
 
 
-def is_same_inode(file: FileHandle, signed: bytes) -> bool:
-    """Whether a file is the inode of a signature, whatever has changed on it. Raises OSError.
+def is_same_inode(fd: int, signed: bytes) -> bool:
+    """Whether an open file or directory is the inode of a signature, whatever has changed on it. Raises OSError.
 
     It must be born before the signature was taken, because inode numbers are reused.
     """
-    return file.status.st_ino == signed_inode(signed) and 0 < birth_time(file.fd) <= (signed_ctime(signed) or 0)
+    return os.fstat(fd).st_ino == signed_identity(signed) and 0 < birth_time(fd) <= (signed_ctime(signed) or 0)
 
 
 def read_again(child: bytes, directory: int, entry: Entry, xattrs: Xattrs, wait: bool = True) -> Read | None:

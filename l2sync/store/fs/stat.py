@@ -65,13 +65,13 @@ def is_regular(status: os.stat_result) -> bool:
 def signature(status: os.stat_result) -> bytes:
     """A file's signature: inode, size, mtime, ctime, mode and owner. It changes whenever the file does.
 
-    The device number is left out, since it changes from boot to boot. A directory's signature has no inode and size,
-    only what its entry has; the ctime shows changes of extended attributes.
+    The device number is left out, since it changes from boot to boot. A directory has 0 as its inode, and its
+    inode number as its size; the ctime shows changes of extended attributes.
     """
     directory, mtime, ctime = stat.S_ISDIR(status.st_mode), status.st_mtime_ns, status.st_ctime_ns
     return _SIGNATURE.pack(
         0 if directory else status.st_ino,
-        0 if directory else status.st_size,
+        status.st_ino if directory else status.st_size,
         mtime // SECOND,  # 64 bits of ns would end in the year 2262
         mtime % SECOND,
         ctime // SECOND,
@@ -139,7 +139,12 @@ def signed_inode(signed: bytes) -> int:
 
 def signed_size(signed: bytes) -> int:
     """The size in a signature; 0 for a directory or an empty signature."""
-    return int.from_bytes(signed[8:16], "big")
+    return int.from_bytes(signed[8:16], "big") if signed_inode(signed) else 0
+
+
+def signed_identity(signed: bytes) -> int:
+    """The inode number in a signature, also of a directory; 0 if it is unknown, as for a directory until 0.3.0."""
+    return signed_inode(signed) or int.from_bytes(signed[8:16], "big")
 
 
 def signed_mode(signed: bytes) -> int:

@@ -16,7 +16,7 @@ from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.holdings import is_same_inode
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import NOT_THERE, Swapped
-from l2sync.store.fs.stat import signed_inode
+from l2sync.store.fs.stat import signed_identity
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 
@@ -77,16 +77,17 @@ class Conclusions:
 
     def _has_kept_inode(self, sighting: Sighting, before: Observation) -> bool:
         known = sighting.row.signature if sighting.row is not None else b""
-        if not signed_inode(known) or signed_inode(known) != signed_inode(sighting.signature):
+        if before.kind is not sighting.seen.kind or not signed_identity(known):
+            return False
+        if signed_identity(known) != signed_identity(sighting.signature):
             return False
         if before.uid == sighting.seen.uid:  # if the number was reused, it was by a user who could have run chmod
             return True
-        with (
-            suppress(OSError),
-            Directories(self._beneath) as directories,
-            FileHandle(name(before.path), directories.holder(before.path)) as file,
-        ):
-            return is_same_inode(file, known)
+        with suppress(OSError), Directories(self._beneath) as directories:
+            if before.kind is Kind.DIR:
+                return is_same_inode(directories.get(before.path), known)
+            with FileHandle(name(before.path), directories.holder(before.path)) as file:
+                return is_same_inode(file.fd, known)
         return False
 
     def _is_rename_target(self, sighting: Sighting) -> bool:

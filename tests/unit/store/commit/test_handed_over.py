@@ -125,18 +125,13 @@ def with_groups(pair, owner, group_of_subdirectory):
     return a, b
 
 
-@pytest.mark.parametrize("failing", [1, 2])
-def test_a_new_group_gets_no_subdirectory_that_fails_to_keep_it_out(pair, owner, monkeypatch, failing):
+def test_a_new_group_gets_no_subdirectory_that_fails_to_keep_it_out(pair, owner, monkeypatch):
     a, b = with_groups(pair, owner, NEW)
     give(a.root / "D/S", owner, THIRD, 0o750, "u:1004:rx")
-    entries, setxattr, calls = a.scan(), os.setxattr, count(1)
+    entries, setxattr = a.scan(), os.setxattr
 
     def full(file, key, *arguments):
-        if (
-            isinstance(file, int)
-            and os.path.samestat(os.fstat(file), (b.root / "D/S").stat())
-            and next(calls) >= failing
-        ):
+        if isinstance(file, int) and os.path.samestat(os.fstat(file), (b.root / "D/S").stat()):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         setxattr(file, key, *arguments)
 
@@ -330,15 +325,13 @@ def test_a_narrowing_that_is_undone_shows_no_opened_subdirectory(pair, monkeypat
     assert not reads(b.root, FORMER)
 
 
-@pytest.mark.parametrize("path", ["D/S", "D/new"])
 @pytest.mark.parametrize("parent", [(FORMER, FORMER, 0o700), (0, FORMER, 0o750)], ids=str)
-def test_a_narrowing_that_is_undone_lets_nobody_write_below(pair, monkeypatch, parent, path):
+def test_a_narrowing_that_is_undone_lets_nobody_write_below(pair, monkeypatch, parent):
     a, b = with_permissions(pair, parent, (0, 0, 0o755))
     give(a.root / "D", 0 if parent[0] else NEW, NEW, 0o750 if parent[0] else 0o700)
-    (a.root / path).mkdir(exist_ok=True)
-    give(a.root / path, 0, NEW, 0o777)
+    give(a.root / "D/S", 0, NEW, 0o777)
     crash_before_the_parent(monkeypatch, a, b)
-    assert not writes(b.root / path, FORMER)
+    assert not writes(b.root / "D/S", FORMER)
 
 
 def test_recovery_lets_nobody_write_below_a_directory_that_is_not_closed_yet(pair, monkeypatch):

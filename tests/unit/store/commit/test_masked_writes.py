@@ -318,7 +318,7 @@ def test_it_does_not_stop_a_revocation_half_way(replica, monkeypatch, killed):
     a, b = synced(replica)
     subprocess.run(["setfacl", "-m", "u:1001:rwx,u:1002:rwx,d:u:1002:rwx", a.root / "d"], check=True)
     b.mirror(a)
-    subprocess.run(["setfacl", "-x", "u:1002,d:u:1002", a.root / "d"], check=True)
+    subprocess.run(["setfacl", "-x", "u:1002,d:u:1002", "-m", "o::-", a.root / "d"], check=True)
 
     def work():
         once_after(monkeypatch, applier.CommitDirectories, "narrow", lambda: (label(b.root / "d"), killed and kill()))
@@ -362,7 +362,7 @@ def test_an_ordinary_write_just_before_the_mtime_is_set(pair, monkeypatch):
 def test_an_attribute_that_is_set_just_before_a_change_in_place(pair, monkeypatch):
     a, b = pair
     file = b.root / chmod(a)
-    once_after(monkeypatch, masked_writes.MaskedWrites, "change_in_place", lambda: label(file))
+    once_after(monkeypatch, masked_writes.MaskedWrites, "watch_file", lambda: label(file))
     assert b.mirror(a).changed == [VICTIM]
     assert shows("setxattr", file)
 

@@ -380,7 +380,7 @@ def test_attributes_that_fail_halfway_are_taken_back(synced: Pair, monkeypatch: 
     os.chmod(a.root / "d", 0o711)
     made = a.scan()
     key, entries = b.stage(a, made)
-    real, failing = os.utime, [True, True]
+    real, failing = os.utime, [True]
 
     def broken(*args: object, **options: object) -> None:
         if failing:

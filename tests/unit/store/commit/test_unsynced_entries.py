@@ -1,18 +1,18 @@
-"""A user's opening of a directory on another host shows nothing that exists only here (decision 157)."""
+"""A user's opening of a directory on another host confines what exists only here (decision 157)."""
 
 import os
 import stat
 import struct
+import subprocess
 
 import pytest
 
 from l2sync.modtree.exclude_rules import ExcludeRules
-from l2sync.modtree.generations import with_generation
 from l2sync.store.commit import unsynced_entries
 from tests.rig.file_systems import mounted
 
 pytestmark = pytest.mark.root
-OLD, NEW = 33, 34
+OLD, NEW, STRANGER = 33, 34, 35
 
 
 def give(path, mode, uid=0, gid=None):
@@ -27,10 +27,18 @@ def mode(path):
     return stat.S_IMODE(path.stat().st_mode)
 
 
+def reads(host, path, user):
+    """Whether the kernel lets a user, who is in the group with his number, read a file."""
+    host.root.chmod(0o755)
+    options = {"cwd": host.root, "user": user, "group": user, "extra_groups": [], "capture_output": True}
+    return not subprocess.run(["/bin/cat", path], check=False, **options).returncode
+
+
 @pytest.fixture
 def hosts(replica):
     def make(closed=0o700, owner=0, inner=0o755, exclude=(), **options):
         a, b = replica("a", privileged=True), replica("b", privileged=True, **options)
+        a.marks_rights = True
         b.store.ignore_rules.exclude = ExcludeRules(exclude)
         b.scan()
         (a.root / "d/s").mkdir(parents=True)
@@ -50,7 +58,7 @@ def send(a, b, changed=()):
     for path in (b"d", b"d/s"):
         os.utime(b.root / path.decode(), ns=(0, b.entries[path].mtime_ns))
     paths = sorted({b"d", *(entry.path for entry in a.scan())})
-    result = b.receive(a, [with_generation(a.entries[path], b.entries.get(path)) for path in paths])
+    result = b.receive(a, [a.entries[path] for path in paths])
     assert result.changed == list(changed)
     return result.failed
 
@@ -90,39 +98,43 @@ def test_an_acl_shows_nothing(hosts):
     assert file.stat().st_mtime_ns == written_at
 
 
-@pytest.mark.parametrize("owner", [0, OLD])
-@pytest.mark.parametrize(("closed", "left"), [(0o700, 0o700), (0o750, 0o700), (0o755, 0o755)])
-def test_a_recursive_chown_passes_a_cache_and_stops_no_file(hosts, closed, left, owner):
+@pytest.mark.parametrize("owner", [0, OLD, NEW])
+@pytest.mark.parametrize("closed", [0o700, 0o750, 0o755], ids=oct)
+def test_a_recursive_chown_passes_a_cache_and_stops_no_file(hosts, closed, owner):
     a, b = hosts(closed, OLD)
-    (cache := b.root / "d/cache.tmp").mkdir()
-    give(give(cache, 0o755, owner) / "page", 0o644, owner)
+    (cache := b.root / "d/s/cache.tmp").mkdir()
+    page = give(give(cache, 0o755, owner) / "page", 0o644, owner)
     for path in (a.root / "d", *(a.root / "d").rglob("*")):
         os.chown(path, NEW, NEW)
-    assert not send(a, b) and (b.root / "d").stat().st_uid == NEW
-    assert (mode(cache), mode(cache / "page")) == (0o750 if (closed, owner) == (0o750, OLD) else left, 0o644)
+    assert not send(a, b) and (b.root / "d").stat().st_uid == (b.root / "d/s").stat().st_uid == NEW
+    assert (cache.stat().st_uid, mode(page)) == (owner, 0o644)
+    assert reads(b, "d/s/cache.tmp/page", NEW) == (closed == 0o755 or owner == NEW)
     give(a.root / "d/new", 0o644, NEW)
     assert not send(a, b) and (b.root / "d/new").exists()
 
 
-@pytest.mark.parametrize("remedy", ["move", "by hand"])
-@pytest.mark.parametrize("why", ["a reader would lose it", "its owner was kept out", "it has another name"])
-def test_otherwise_the_directory_stays_closed_and_takes_files(hosts, tmp_path, why, remedy):
-    a, b = hosts(owner=OLD)
-    file = give(b.root / "d/s/x.tmp", 0o644, 0 if "reader" in why else NEW if "owner" in why else OLD)
-    other = give(b.root / "d/other.tmp", 0o644, OLD)
-    if "name" in why:
-        os.link(file, tmp_path / "outside")
-    give(a.root / "d", 0o755, OLD)
-    assert "d/s/x.tmp" in send(a, b)[b"d"]
-    assert (mode(b.root / "d"), mode(file), mode(other)) == (0o700, 0o644, 0o644)
-    give(a.root / "d/s/new", 0o644)
-    assert not b.mirror(a).failed and (b.root / "d/s/new").exists()
-    if remedy == "move":
-        file.rename(tmp_path / "moved")
-    else:
-        (b.root / "d").chmod(0o755)
-        b.scan()
+@pytest.mark.parametrize("file", [(0o644, 0, 0), (0o644, OLD, OLD), (0o664, NEW, NEW), (0o640, 0, OLD)], ids=str)
+@pytest.mark.parametrize("directory", [(0o700, OLD, OLD), (0o750, 0, OLD), (0o750, NEW, OLD), (0o750, OLD, 0)], ids=str)
+def test_a_file_keeps_its_readers_and_gains_none(hosts, directory, file):
+    a, b = hosts()
+    give(a.root / "d", *directory)
+    assert not send(a, b)
+    give(b.root / "d/s/x.tmp", *file)
+    before = {user: reads(b, "d/s/x.tmp", user) for user in (OLD, NEW, STRANGER) if user != file[1]}
+    (a.root / "d").chmod(0o755)
     assert not send(a, b) and mode(b.root / "d") == 0o755
+    after = {user: reads(b, "d/s/x.tmp", user) for user in before}
+    # Only the name service could tell that the directory's owner is in the file's group.
+    assert after == before or (directory, file) == ((0o750, OLD, 0), (0o640, 0, OLD))
+    assert after[OLD] if before.get(OLD) else not after[STRANGER]
+
+
+def test_a_file_with_another_name_keeps_its_mode_and_is_named(hosts, tmp_path):
+    a, b = hosts()
+    os.link(file := give(b.root / "d/s/x.tmp", 0o644), tmp_path / "outside")
+    give(a.root / "d", 0o755)
+    assert not send(a, b) and (mode(b.root / "d"), mode(file)) == (0o755, 0o644)
+    assert "d/s/x.tmp: another host has opened" in str(b.store.warnings)
 
 
 @pytest.mark.parametrize(("first", "second"), [("d", "d/s"), ("d/s", "d")])
@@ -145,12 +157,12 @@ def test_other_commits_list_no_directory(hosts, monkeypatch):
 
 
 @pytest.mark.system
-def test_a_skipped_mount_keeps_it_closed(hosts, tmp_path):
+def test_a_skipped_mount_is_named(hosts, tmp_path):
     a, b = hosts()
     (b.root / "d/mount").mkdir()
     give(a.root / "d", 0o755)
     with mounted("tmpfs", b.root / "d/mount", tmp_path / "image", 1):
-        assert "d/mount" in send(a, b)[b"d"] and mode(b.root / "d") == 0o700
+        assert not send(a, b) and mode(b.root / "d") == 0o755 and "d/mount" in str(b.store.warnings)
 
 
 @pytest.mark.parametrize("nth", range(2))

@@ -203,17 +203,14 @@ def test_a_new_owners_file_is_not_recorded_as_the_former_owners(two: Pair) -> No
 
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
 @pytest.mark.parametrize("together", [True, False], ids=["one batch", "two batches"])
-@pytest.mark.parametrize("obstacle", ["writer", pytest.param("immutable", marks=pytest.mark.system)])
-def test_a_directory_stays_closed_while_the_file_cannot_go(two: Pair, how: str, together: bool, obstacle: str) -> None:
+@pytest.mark.system
+def test_a_directory_stays_closed_while_the_file_cannot_go(two: Pair, how: str, together: bool) -> None:
     a, b = two
     directories, key = made_again(a, how)
     with ExitStack() as stack:
-        if obstacle == "writer":
-            stack.enter_context((b.root / KEY.decode()).open("a"))
-        elif subprocess.run(["chattr", "+i", b.root / KEY.decode()], check=False).returncode:
+        if subprocess.run(["chattr", "+i", b.root / KEY.decode()], check=False).returncode:
             pytest.skip("this file system has no immutable files")
-        else:
-            stack.callback(subprocess.run, ["chattr", "-i", b.root / KEY.decode()], check=True)
+        stack.callback(subprocess.run, ["chattr", "-i", b.root / KEY.decode()], check=True)
         for batch in [directories + key] if together else [key, directories]:
             b.scan()
             result = b.receive(a, batch)
@@ -222,6 +219,15 @@ def test_a_directory_stays_closed_while_the_file_cannot_go(two: Pair, how: str, 
     assert not b.receive(a, key).failed and not b.receive(a, directories).failed
     assert attributes(b.root / "top/closed") == (0o755, 0, 0)
     assert "top/closed was 0700" in b.store.history.restore(KEY, None)[1][KEY]
+
+
+@pytest.mark.parametrize("how", ["deleted", "replaced"])
+def test_a_directory_waits_for_no_file_that_is_being_written(two: Pair, how: str) -> None:
+    a, b = two
+    directories, key = made_again(a, how)
+    with (b.root / KEY.decode()).open("a"):
+        assert b.receive(a, directories + key).failed.keys() == {KEY}
+    assert attributes(b.root / "top/closed") == (0o755, 0, 0)
 
 
 def test_a_directory_stays_closed_while_one_below_it_cannot_be_closed(two: Pair) -> None:

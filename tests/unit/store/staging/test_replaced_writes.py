@@ -1,11 +1,15 @@
-"""The content of a write that was replaced here is not fetched when that write comes back restricted."""
+"""The content of a write that was replaced here is not fetched when that write comes back with merged rights."""
 
 import os
 
 import msgspec
 import pytest
 
-from l2sync.modtree.opened_directory import owner_only
+from l2sync.modtree.rights_version import with_merge_mark
+
+
+def narrowed(file):
+    return msgspec.structs.replace(file, mode=0o600, version=with_merge_mark(file.version, file))
 
 
 @pytest.mark.parametrize("how", ["write", "delete"])
@@ -18,7 +22,7 @@ def test_nothing_is_fetched(pair, how):
     if how == "write":
         (a.root / "file").write_text("new")
     a.scan()
-    a.prepare([owner_only(old)])
+    a.prepare([narrowed(old)])
     assert not a.missing and not a.unstaged
 
 
@@ -28,6 +32,6 @@ def test_another_name_of_it_is_still_fetched(pair):
     b.mirror(a)
     (b.root / "file").write_text("the new one")
     b.scan()
-    restricted = owner_only(a.entries[b"file"])
-    b.prepare([msgspec.structs.replace(restricted, path=path, link_group=b"group") for path in (b"file", b"link")])
+    merged = narrowed(a.entries[b"file"])
+    b.prepare([msgspec.structs.replace(merged, path=path, link_group=b"group") for path in (b"file", b"link")])
     assert b.missing
