@@ -51,7 +51,8 @@ class CommitStages:
         if plan.files and (plan.conflict_copies or any(opens(one.entry, one.expected) for one in targets)):
             plan.unpack()
             targets = plan.as_targets()
-        closing = _closed_first(targets)
+        opened_last = _opened_last(targets)
+        closing = _closed_first(targets, opened_last)
         if not (plan.conflict_copies or closing):
             return cls([targets], {}, plan.gave_way, files=plan.files, expected=plan.expected)
         by_path = {target.entry.path: target for target in targets}
@@ -60,7 +61,7 @@ class CommitStages:
         }
         copies = frozenset().union(*copies_of.values())
         above = {a for copy in copies for a in ancestors(copy) if a in by_path and _precedes_copies(by_path[a])}
-        above |= closing
+        above = (above - opened_last) | closing
 
         @cache
         def height(path: TreePath) -> int:
@@ -115,20 +116,24 @@ class CommitStages:
         self.failed.update(event.failed)
 
 
-def _closed_first(targets: list[Target]) -> set[TreePath]:
+def _opened_last(targets: list[Target]) -> set[TreePath]:
+    """The directories whose opening would show what other targets remove, replace or narrow."""
+    opened = (target for target in targets if opens(target.expected, target.entry))
+    openings = {target.entry.path: (target.expected, target.entry) for target in opened if target.expected}
+    pairs = ((target.expected, target.entry) for target in (targets if openings else ()))
+    outdated = (old for old, new in pairs if old is not None and not old.deleted and takes_away(old, new))
+    return {path for old in outdated for path in openings.keys() & ancestors(old.path) if shows(*openings[path], old)}
+
+
+def _closed_first(targets: list[Target], opened_last: Set[TreePath]) -> set[TreePath]:
     """The directories that other targets rely on, and that a commit closes only at its end, if at all.
 
     A commit narrows a mode at once. But owner, group and ACL change last, and if that fails, the old mode comes back.
-    One that also opens what other targets take away is not among them: `OpeningGate` withholds its new content.
+    One that is ``opened_last`` can't go first, so `OpeningGate` withholds its new content.
     """
     directories = (one for one in targets if one.entry.kind is Kind.DIR and opens(one.entry, one.expected))
-    closing = {one.entry.path: one.entry for one in directories if not _only_narrows(one)}
-    former = {one.entry.path: one.expected for one in targets if one.entry.path in closing and one.expected}
-    for new, old in ((target.entry, target.expected) for target in targets if closing):
-        if old is not None and not old.deleted and takes_away(old, new):
-            for path in closing.keys() & ancestors(new.path):
-                if shows(former[path], closing[path], old):
-                    del closing[path]
+    early = (target for target in directories if target.entry.path not in opened_last and not _only_narrows(target))
+    closing = {target.entry.path: target.entry for target in early}
     others = (one for one in targets if not opens(one.entry, one.expected)) if closing else ()
     below = ((one, top) for one in others for top in ancestors(one.entry.path) if top in closing)
     return {top for one, top in below if relies_on(closing[top], one.expected, one.entry)}

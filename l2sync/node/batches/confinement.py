@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from itertools import filterfalse
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import TreePath, covers
@@ -33,8 +34,9 @@ def confine(ctx: Context, shared: SharedTree, plan: MergePlan, unknown: Mapping[
 
 
 def _own_copies(shared: SharedTree, plan: MergePlan, directory: TreePath) -> list[TreePath]:
-    """The conflict copies of what a joining host has found in a directory of its own."""
-    if not shared.withholds(directory):
+    """The conflict copies of what a host that is joining, or rejoins stale, has in a directory of its own."""
+    if shared.may_send(directory):
         return []
     planned = (path for copies in plan.conflict_copies.values() for path in copies)
-    return [path for path in (*filter(shared.withholds, shared.tree.conflicts), *planned) if covers(directory, path)]
+    earlier = filterfalse(shared.may_send, shared.tree.conflicts)
+    return [path for path in (*earlier, *planned) if covers(directory, path)]

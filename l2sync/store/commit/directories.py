@@ -196,10 +196,11 @@ class CommitDirectories:
                 self._pending[job.path] = Access.of(entry)
                 return False
             self._give(job, entry, directory)
-        except (Unsynced, OSError, ValueError, OverflowError):
-            with contextlib.suppress(OSError):
-                if not self._would_expose(before):
-                    give_open(before, directory, xattrs)  # undo `narrow`
+        except (Raced, Unsynced, OSError, ValueError, OverflowError):
+            with contextlib.suppress(OSError):  # a scan would take what `narrow` has left for a user's change
+                is_as_left = (owner_of(os.fstat(directory)), xattrs.read(directory)) == (owner_of(status), there)
+                if is_as_left and job.narrowed is not None and not self._would_expose(before):
+                    give_open(before, directory, xattrs)
             raise
         self._unclosed.pop(job.path, None)
         if is_opened:

@@ -143,3 +143,13 @@ def test_a_reader_whom_both_states_admit_is_never_refused(hosts, monkeypatch, co
         subprocess.run(command, shell=True, cwd=a.root, check=True)
         assert not b.mirror(a).failed and not differences(a, b)
     assert statuses and not any(statuses)
+
+
+def test_a_directory_whose_content_has_changed_keeps_no_interim_mode(hosts):
+    a, b = hosts
+    a.marks_rights = False
+    (a.root / "site/logs/old/file").write_text("file")
+    b.mirror(a)
+    (a.root / "site/logs/old").chmod(0o711)
+    (b.root / "site/logs/old/file").write_text("not scanned yet")
+    assert b.mirror(a).changed == [b"site/logs/old"] and rights(b.root / "site/logs/old") == (0o750, WEB, WEB)
