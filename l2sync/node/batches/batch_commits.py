@@ -111,7 +111,7 @@ class BatchCommits:
             compared = compare_with(shared.tree, batch.relevant.without(batch.failed)).without_stale()
             changes = shared.tree.changes
             news = compared.entries.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
-            entries: Sequence[Entry] = without_relayed_openings(self.ctx, batch, news)
+            entries: Sequence[Entry] = without_relayed_openings(self.ctx, batch, news)  # the tree may have changed
             release_orphans(shared, entries, withheld := self.opening_gate.withheld(shared), now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
             entries = without_held_paths(batch, without_dangling_links(batch, entries, withheld))

@@ -19,7 +19,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
 from .orphans import release_orphans
-from .partial_peers import without_relayed_pointers
+from .partial_peers import without_relayed_openings, without_relayed_pointers
 from .pointer_filter import CATCHING_UP, without_early_pointers
 from .probe import digest_in_pieces
 
@@ -53,7 +53,7 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[Tree
         news = news.without({entry.path for entry in batch.standing})
     if shared.sends_only:
         _decline(shared, news := news.unpacking(), now)
-    news = without_relayed_pointers(ctx, batch, news)
+    news = without_relayed_openings(ctx, batch, without_relayed_pointers(ctx, batch, news))
     release_orphans(shared, news, withheld, now)
     held = [entry.path for entry in news.exceptions if _held_back(shared, entry, now)]
     batch.put_off |= {path: shared.path_failures.failing[path].reason for path in held}

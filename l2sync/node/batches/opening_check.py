@@ -119,17 +119,18 @@ class OpeningCheck:
     def awaits(self, entry: Entry) -> bool:
         """Whether an opening waits for the path of an entry that is about to be committed."""
         mine, difference = self.shared.tree.get(entry.path), self._differences.get(entry.path)
-        if difference is None or (mine is None and not entry.deleted):
+        if difference is None or ((mine is None or mine.deleted) and not entry.deleted):
             return False
         return self._is_outdated(mine, difference) and bool(self._showing(entry.path, mine))
 
     def _is_outdated(self, mine: Entry | None, difference: _Difference) -> bool:
         """Whether the peer has, or may have, removed, replaced or narrowed this node's entry."""
         theirs = difference.theirs
-        if mine is None:
-            return theirs is None or theirs.deleted
-        failure = self.shared.path_failures.failing.get(mine.path)
-        if mine.deleted or digest_in_pieces(mine) == difference.digest or (failure is not None and failure.in_use):
+        if mine is not None and digest_in_pieces(mine) == difference.digest:
+            return False
+        if mine is None or mine.deleted:
+            return self.is_behind and (theirs is None or (theirs.deleted and is_news(mine, theirs)))
+        if (failure := self.shared.path_failures.failing.get(mine.path)) is not None and failure.in_use:
             return False
         if theirs is None or not is_news(mine, theirs):
             return theirs is None
@@ -139,7 +140,8 @@ class OpeningCheck:
         """The openings that let a further user get to a path."""
         above = filter(None, map(self.shared.tree.get, self.openings.keys() & ancestors(path)))
         directories = (old for old in above if old.kind is Kind.DIR)
-        return [old.path for old in directories if shows(old, as_directory(self.openings[old.path]), mine)]
+        file = None if mine is None or mine.deleted else mine
+        return [old.path for old in directories if shows(old, as_directory(self.openings[old.path]), file)]
 
     def unheard(self) -> list[TreePath]:
         """The differing paths whose entries the peer has yet to send."""
