@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import stat
 from collections.abc import Callable
+from functools import reduce
+from operator import and_, or_
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -92,18 +94,24 @@ def _either(first: Grants, second: Grants) -> Grants:
 
 
 def _common(first: Grants, second: Grants) -> Grants:
-    """An entry of only one side keeps what the other side gives to others. It goes if it then makes no difference."""
+    """An entry of only one side keeps what the other gives to everybody. It goes if it then makes no difference."""
     common = {key: first[key] & second[key] for key in first.keys() & second.keys()}
-    of_groups = 0
-    for key, bits in common.items():
-        of_groups |= bits if key == OWNING_GROUP or key[0] == GROUP else 0
-    others = common[OTHERS]
+    others, of_groups = common[OTHERS], reduce(or_, _of_groups(common))
     for named, unnamed in (first, second), (second, first):
         for key in named.keys() - unnamed.keys():
             is_denial = (others | of_groups if key[0] == USER else others) & ~named[key]
-            if is_denial or named[key] & unnamed[OTHERS] != others:
-                common[key] = named[key] & unnamed[OTHERS]
+            if is_denial or named[key] & _of_everybody(unnamed) != others:
+                common[key] = named[key] & _of_everybody(unnamed)
     return common
+
+
+def _of_groups(grants: Grants) -> list[int]:
+    return [bits for key, bits in grants.items() if key == OWNING_GROUP or key[0] == GROUP]
+
+
+def _of_everybody(grants: Grants) -> int:
+    """The rights of a user without an entry, whichever groups he is in."""
+    return reduce(and_, _of_groups(grants), grants[OTHERS])
 
 
 def _granting(access: Access, grants: Grants) -> Access:
@@ -115,23 +123,28 @@ def confined(file: Access, directory: Access) -> Access:
     """A file's permissions without the access that a directory above it withholds (decision 157).
 
     Whom the directory admits keeps his rights, by the file's group or by an ACL entry. So do the file's owner, and a
-    user or group that the file prefers to others, if he may get in as the member of some group.
+    user or group that the file prefers to others, if they may get in as the members of some group.
     """
-    own, entrance = _by_id(file), _by_id(directory)
-    admitted = {key for key, bits in entrance.items() if bits & SEARCH} - {OWNER}
-    has_group = any(tag == GROUP for tag, _ in admitted)
+    own, entrance = _by_id(file), _by_id(directory) | {(USER, directory.uid): SEARCH}
+    for key in (OWNER, (USER, 0), (USER, file.uid)):
+        entrance.pop(key, None)
+    admitted = {key for key, bits in entrance.items() if bits & SEARCH}
+    users, groups = ({number for tag, number in admitted if tag == kind} for kind in (USER, GROUP))
+    denied = dict.fromkeys(entrance.keys() - admitted, 0)
     if OTHERS in admitted:
-        grants = own | dict.fromkeys(entrance.keys() - admitted - {OWNER}, 0)
+        grants = own | denied
+        unnamed = users if any(tag == GROUP for tag, _ in denied) else set()
     else:
-        grants = {key: bits for key, bits in own.items() if has_group and bits != own[OTHERS]}
-        grants |= {key: own.get(key, own[OTHERS]) for key in admitted}
-        grants |= {key: 0 for key in entrance.keys() - admitted if has_group and key[0] == USER}
-        grants |= {OWNER: own[OWNER], OTHERS: 0}
-    grants.pop((USER, directory.uid), None)
-    if bits := _of_owner(directory, own, grants):
-        grants[USER, directory.uid] = bits
-    for user in (0, file.uid):
-        grants.pop((USER, user), None)
+        preferred = {key: bits for key, bits in own.items() if bits != own[OTHERS] or (key[0] == USER and not bits)}
+        # A user is taken for a member of the group that has his id, as www-data is.
+        grants = {key: bits for key, bits in preferred.items() if groups or (key[0] == GROUP and key[1] in users)}
+        grants |= {key: own[key] for key in admitted & own.keys()}
+        if shared := _of_everybody(own):
+            grants |= {(GROUP, group): shared for group in groups if (GROUP, group) not in own}
+        grants |= {key: 0 for key in denied if key[0] == USER and groups} | {OWNER: own[OWNER], OTHERS: 0}
+        unnamed = {user for user in users if not grants.get((GROUP, user))}
+    for user in unnamed if _of_everybody(own) else ():
+        grants.setdefault((USER, user), _of_everybody(own))
     # A group of its own needs no ACL, which a file system may lack. A set-id bit would pass to that group.
     is_regrouped = (GROUP, file.gid) not in grants and grants.get((GROUP, directory.gid)) and not file.mode & SET_ID
     gid = directory.gid if is_regrouped else file.gid
@@ -144,15 +157,3 @@ def _by_id(access: Access) -> Grants:
     grants = grants_of(access.mode, access.acl)
     grants[GROUP, access.gid] = grants.pop(OWNING_GROUP) | grants.get((GROUP, access.gid), 0)
     return grants
-
-
-def _of_owner(directory: Access, former: Grants, grants: Grants) -> int:
-    """The bits of the entry that a directory's owner needs in a confined file's ``grants``; 0 if he needs none."""
-    user, group = (USER, directory.uid), (GROUP, directory.gid)
-    if user in former:
-        return former[user]
-    if directory.uid != directory.gid:
-        return 0 if grants[OTHERS] else former[OTHERS]
-    # A user is taken for a member of the group that has his id, as www-data is.
-    bits = former.get(group, former[OTHERS])
-    return 0 if grants.get(group, grants[OTHERS]) == bits else bits

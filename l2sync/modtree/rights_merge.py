@@ -18,7 +18,7 @@ from .opened_directory import opens
 from .permissions import SET_ID, intersection, union, with_access
 from .replicas import lineage
 from .restriction_marks import is_restricted
-from .rights_version import CAPABILITY, Changes, has_merge_mark, rights, unseen_changes, with_merge_mark
+from .rights_version import CAPABILITY, Changes, has_merge_mark, rights, unseen_changes, was_confined, with_merge_mark
 from .version import VersionVector
 
 
@@ -39,7 +39,8 @@ def narrowed_copy(copy: Entry, loser: Entry, winner: Entry) -> Entry:
     changes = unseen_changes(winner, loser)
     is_revoked = changes.revocation or changes.replacement
     file = _narrowed(copy, winner) if is_revoked and not loser.found and _is_same_path(winner, loser) else copy
-    if rights(file) == rights(copy) and not has_merge_mark(loser.version):
+    is_derived = has_merge_mark(loser.version) or was_confined(loser, None) or is_restricted(loser)
+    if rights(file) == rights(copy) and not is_derived:
         return copy
     return replace(file, version=with_merge_mark(copy.version, file))
 

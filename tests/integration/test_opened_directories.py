@@ -28,7 +28,7 @@ def three(place: Path) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("origin", ["this release", "0.2.0"])
-def test_a_host_that_was_away_and_cannot_remove_the_file(three: Cluster, tmp_path: Path, origin: str) -> None:
+def test_a_host_that_was_away_removes_the_file_first(three: Cluster, tmp_path: Path, origin: str) -> None:
     a, b, c = three.agents
     if origin == "0.2.0":
         a.code = b.code = unpack("dc18690b", tmp_path)
@@ -39,18 +39,19 @@ def test_a_host_that_was_away_and_cannot_remove_the_file(three: Cluster, tmp_pat
     (a.tree / "closed").chmod(0o755)
     (a.tree / "current").symlink_to("closed")  # a host that catches up gets deletions with the links, at the end
     assert wait(lambda: (b.tree / "current").is_symlink() and mode(b.tree / "closed") == 0o755)
-    with (c.tree / KEY).open("a"):
-        c.start()
-        c.ask_until(["The newest version cannot be put in place"], "why", "www:closed")
+    c.start()
+
+    def is_opened() -> bool:
         assert not can_read(c, KEY)
-    assert wait(lambda: mode(c.tree / "closed") == 0o755)
-    assert not (c.tree / KEY).exists()
+        return mode(c.tree / "closed") == 0o755
+
+    assert wait(is_opened) and not (c.tree / KEY).exists()
     three.flush()
     three.judge()
 
 
 @pytest.mark.parametrize("third", ["this release", "0.2.0"])
-def test_an_edit_that_beats_the_deletion(three: Cluster, tmp_path: Path, third: str) -> None:
+def test_an_edit_that_beats_the_deletion_keeps_its_mode(three: Cluster, tmp_path: Path, third: str) -> None:
     a, b, c = three.agents
     if third == "0.2.0":
         c.code = unpack("dc18690b", tmp_path)
@@ -63,20 +64,15 @@ def test_an_edit_that_beats_the_deletion(three: Cluster, tmp_path: Path, third: 
     (a.tree / "closed").chmod(0o755)
     assert wait(lambda: mode(c.tree / "closed") == 0o755)
     b.start()
-
-    def is_opened() -> bool:
-        assert not can_read(b, KEY) and not can_read(a, KEY)
-        return mode(b.tree / "closed") == 0o755
-
-    assert wait(is_opened)
+    assert wait(lambda: mode(b.tree / "closed") == 0o755)
     three.flush()
     for agent in three.agents:
-        assert (agent.tree / KEY).read_text() == "second" and not can_read(agent, KEY)
+        assert (agent.tree / KEY).read_text() == "second" and mode(agent.tree / KEY) == mode(agent.tree / "closed/page")
         assert can_read(agent, "closed/page")
     three.judge()
 
 
-def test_forget_frees_a_new_link_also_if_the_opener_is_no_longer_missed(three):
+def test_a_new_link_waits_for_no_opener_that_is_away(three):
     a, b, c = three.agents
     three.start()
     three.flush()
@@ -84,13 +80,6 @@ def test_forget_frees_a_new_link_also_if_the_opener_is_no_longer_missed(three):
     (a.tree / "closed").chmod(0o755)
     assert wait(lambda: mode(c.tree / "closed") == 0o755)
     assert a.end() == 0
-    assert wait(lambda: c.ask("forget", "web0").returncode == 0)
-    assert c.end() == 0
     (b.tree / "closed/new").symlink_to("page")
-    c.start()
-    assert wait(lambda: "web0 is not away" in c.ask("forget", "web0").stderr)
-    assert c.ask("forget", "web0").returncode == 1
     b.start()
-    c.ask_until(["web0 may have removed this link"], "status")
-    assert c.ask("forget", "web0").returncode == 0
     assert wait(lambda: (c.tree / "closed/new").is_symlink() and mode(b.tree / "closed") == 0o755)

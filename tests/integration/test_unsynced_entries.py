@@ -33,13 +33,9 @@ def test_the_tree_goes_on_and_the_status_names_the_cache(cluster, command):
     assert mode(second.tree / "d/cache") == 0o750 and wait((second.tree / "d/new").exists)
 
 
-def test_a_directory_that_stays_closed_takes_files_and_links_and_opens_by_hand(cluster):
+def test_a_cache_of_another_group_keeps_its_readers(cluster):
     made, first, second = started(cluster, 0)
     (first.tree / "d").chmod(0o755)
-    assert wait(lambda: "it would show d/cache" in str(second.status()))
-    give(first.tree / "d/new", 0o644, OLD)
-    (first.tree / "d/link").symlink_to("new")
-    assert wait((second.tree / "d/link").exists) and mode(second.tree / "d") == 0o750
-    (second.tree / "d").chmod(0o755)
+    assert wait(lambda: mode(second.tree / "d") == 0o755)
     made.settle(30)
-    assert mode(first.tree / "d") == mode(second.tree / "d/cache") == 0o755
+    assert (mode(cache := second.tree / "d/cache"), cache.stat().st_gid) == (0o750, OLD)

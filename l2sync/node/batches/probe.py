@@ -11,8 +11,7 @@ from typing import TypeAlias
 from blake3 import blake3
 
 from l2sync.frames import Digests, Piece
-from l2sync.modtree import ROOT, Entry, TreePath, name, pack_entry, parent, tree_path
-from l2sync.modtree.compact.block import name_hash
+from l2sync.modtree import ROOT, Entry, TreePath, pack_entry, tree_path
 
 Place: TypeAlias = tuple[TreePath, bytes]
 """A directory, and a prefix of the hashes of its children's names."""
@@ -34,11 +33,6 @@ def is_probe(message: Digests) -> bool:
 def digest_in_pieces(entry: Entry) -> bytes:
     """The digest that names one version of one path, as in pieces."""
     return blake3(pack_entry(entry)).digest()[:_DIGEST_BYTES]
-
-
-def place_of(path: TreePath) -> Place:
-    """The smallest place whose piece names a path."""
-    return parent(path), name_hash(name(path)).hex().encode()
 
 
 def parts(place: Place) -> list[Place]:

@@ -462,7 +462,7 @@ class Applier:
                 held.give(job.entry, xattrs)
                 return
             there = held.attributes(xattrs)
-            if signature(held.status) != job.row.signature and not self._judge.may_set_rights(job, held, there):
+            if not self._judge.has_indexed_rights(job, held, there, job.status):
                 raise Raced
             # Unless the file is as its row has it, the next scan has to read it.
             self._writes.watch_file(job.path, held, job.row.signature)

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 
 from l2sync.modtree import ROOT, Entry, TreePath, directories_above, parent
 from l2sync.modtree.permissions import SET_ID
-from l2sync.modtree.rights_version import is_changed_in_place
+from l2sync.modtree.rights_version import is_changed_in_place, rights
 from l2sync.store.fs.holdings import is_same_inode
 from l2sync.store.fs.stat import signed_owner
 from l2sync.store.fs.xattrs import CAPABILITY
@@ -37,19 +37,15 @@ class InPlace:
     def file(self, before: Entry, entry: Entry) -> bool:
         """Whether a file may get these attributes in place. All its names must change alike.
 
-        Set-id bits and capabilities are never added, since somebody may still be able to write to the file. Unless the
+        Set-id bits and capabilities are never set, since somebody may still be able to write to the file. Unless the
         change kept its inode on the origin, the owner must stay the same, and only he and root may be able to write to
         the directories above: else another file could have taken the name. A change of the time is always allowed.
         """
-        is_same = (entry.mode, entry.uid, entry.gid) == (before.mode, before.uid, before.gid)
-        if is_same and entry.attributes == before.attributes:
-            return True
-        if (entry.mode & SET_ID and not is_same) or _capability(entry) not in (None, _capability(before)):
+        if (entry.mode & SET_ID or CAPABILITY in dict(entry.xattrs)) and rights(entry) != rights(before):
             return False
-        if is_changed_in_place(before, entry):
+        if rights(entry) == rights(before) and entry.attributes == before.attributes:
             return True
-        is_kept = (entry.uid, _capability(entry)) == (before.uid, _capability(before))
-        return is_kept and self._above(entry.path, entry.uid)
+        return is_changed_in_place(before, entry) or (entry.uid == before.uid and self._above(entry.path, entry.uid))
 
     def directory(self, entry: Entry, before: Entry) -> bool:
         """Whether a directory may get these attributes in place, together with all that is in it, ignored files
@@ -101,7 +97,3 @@ def is_same_directory(job: Job, directory: int) -> bool:
     if job.before is None or job.row is None or not is_changed_in_place(job.before, job.entry):
         return False
     return is_same_inode(directory, job.row.signature)
-
-
-def _capability(entry: Entry) -> bytes | None:
-    return dict(entry.xattrs).get(CAPABILITY)

@@ -92,21 +92,21 @@ class PreconditionCheck:
         if not job.sets_rights:
             return False
         with FileHandle(name(job.path), self._directories.holder(job.path)) as file:
-            return self._has_indexed_rights(job, file, file.attributes(self._beneath.system(job.path).xattrs))
+            return self.has_indexed_rights(job, file, file.attributes(self._beneath.system(job.path).xattrs))
 
-    def may_set_rights(self, job: Job, file: FileHandle, attributes: Attributes) -> bool:
-        """Whether a file is still what `verdict` has accepted, or has only been written since."""
-        assert job.status is not None, "it was accepted"
-        return same_thing(file.status, job.status) or self._has_indexed_rights(job, file, attributes)
+    def has_indexed_rights(
+        self, job: Job, file: FileHandle, attributes: Attributes, accepted: os.stat_result | None = None
+    ) -> bool:
+        """Whether a file with these extended attributes has the rights and the inode of a job's row.
 
-    def _has_indexed_rights(self, job: Job, file: FileHandle, attributes: Attributes) -> bool:
-        """Whether a file with these extended attributes is the inode of a job's row, with the row's rights."""
+        ``accepted``: a status that `verdict` has taken for that inode.
+        """
         assert job.row is not None and job.before is not None, "only a known file has rights to change"
         xattrs = self._beneath.system(job.path).xattrs
         shown = xattrs.shown(job.before)
         if owner_of(file.status) != (shown.mode, shown.uid, shown.gid) or attributes != xattrs.kept(shown.xattrs):
             return False
-        return is_same_inode(file.fd, job.row.signature)
+        return (accepted is not None and same_thing(file.status, accepted)) or is_same_inode(file.fd, job.row.signature)
 
     def _may_change_busy_directory(self, job: Job, status: os.stat_result) -> bool:
         """Whether a job may give other rights to a directory that only has a new time, as while files are put into it.

@@ -61,7 +61,6 @@ def directories_by_path() -> None:
 def directories_given_away() -> None:
     """A directory gets its new owner whatever is in it, and whoever could have put it there."""
     _set(InPlace, "directory", lambda self, entry, before: True)
-    _set(directories.CommitDirectories, "_check_indexed", lambda self, old, new, seen: None)
 
 
 def always_in_place() -> None:
