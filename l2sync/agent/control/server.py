@@ -18,6 +18,7 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.agent.host.local_socket import listen
+from l2sync.agent.runtime.worker import Ending
 from l2sync.base.display_path import printable_text
 from l2sync.process.rights import peer_rights
 from l2sync.schema.events import SubscribeQuery
@@ -343,6 +344,8 @@ class _Conversation:
                 return settings_for(query, await self._work(query), self._rights)
             except Refusal as refusal:
                 return failure(refusal.code, str(refusal))
+            except Ending:
+                return failure("failed", "the agent is stopping, or restarting this tree: try again")
             except Exception as error:
                 structlog.get_logger().error("control_request_failed", exc_info=error)
                 return failure("internal_error", f"an error in the agent stopped the request; see its log: {error!r}")

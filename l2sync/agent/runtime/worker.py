@@ -119,7 +119,12 @@ class Worker:
             self._token.run_sync_soon(guarded)
 
     async def run(self, job: Callable[[], T]) -> T:
-        """Queue a job, and wait for its result. After a cancellation the job is done all the same."""
+        """Queue a job, and wait for its result. After a cancellation the job is done all the same.
+
+        Raises `Ending` if it is never begun.
+        """
+        if self.closed:
+            _not_begun()
         finished = trio.Event()
         results: list[outcome.Outcome[T]] = []
 

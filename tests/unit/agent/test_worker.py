@@ -121,3 +121,12 @@ async def test_jobs_overtake_one_that_waits_but_no_strict_one(barrier: bool) -> 
         sync.set_result(None)
         await until(lambda: len(b.told) == 5)
         assert b.told == [*early, "commit", "scan", "discard", *["second"] * barrier]
+
+
+async def test_a_request_that_goes_on_after_the_end_meets_ending() -> None:
+    async with bench() as bench:
+        await bench.worker.finish(lambda: None)
+        bench.worker.close()
+        with pytest.raises(Ending):
+            await bench.worker.run(lambda: bench.did.append("late"))
+    assert not bench.did
