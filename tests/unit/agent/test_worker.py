@@ -124,9 +124,8 @@ async def test_jobs_overtake_one_that_waits_but_no_strict_one(barrier: bool) -> 
 
 
 async def test_a_request_that_goes_on_after_the_end_meets_ending() -> None:
-    async with bench() as bench:
-        await bench.worker.finish(lambda: None)
-        bench.worker.close()
-        with pytest.raises(Ending):
-            await bench.worker.run(lambda: bench.did.append("late"))
-    assert not bench.did
+    async with bench() as b:
+        pass
+    with pytest.raises(Ending):
+        await b.worker.run(lambda: b.did.append("late"))
+    assert not b.did
