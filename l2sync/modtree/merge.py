@@ -14,7 +14,7 @@ from .entry import MOVED, Entry, Kind, owner_xattrs
 from .generations import generation
 from .paths import MAX_NAME, TreePath, child_path, name, parent
 from .rights_merge import narrowed_copy, with_merged_rights
-from .rights_version import has_seen_content, with_merge_mark
+from .rights_version import has_seen_content, rights, with_merge_mark
 from .version import MOST_COUNT, MOST_DOTS, Order, VersionVector
 
 _RANK = {Kind.DIR: 4, Kind.FILE: 3, Kind.LINK: 2, Kind.TOMBSTONE: 0}
@@ -218,6 +218,13 @@ def merge(mine: Entry | None, theirs: Entry) -> Resolution:
     if mine is None or (supersedes(theirs, mine) and len(theirs.version.dots) < MOST_DOTS):
         return Resolution(theirs, ())
     return resolve((mine, theirs))
+
+
+def with_applied_rights(mine: Entry, applied: Entry) -> Entry | None:
+    """The merge of a scanned write with the rights that a commit sets on its inode meanwhile; None in any other case."""
+    winner, copies = merge(mine, applied)
+    is_same = mine.kind is applied.kind and (mine.kind is Kind.DIR or winner.dot == mine.dot)
+    return winner if is_same and not copies and rights(winner) == rights(applied) != rights(mine) else None
 
 
 def _worth_keeping(loser: Entry, winner: Entry) -> bool:

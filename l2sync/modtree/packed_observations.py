@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
 from itertools import compress
 from typing import TypeAlias, overload
 
@@ -83,6 +83,13 @@ class ObservationQueue:
         more = PackedObservations.of(observations)
         self._items += more.items
         self._paths += more.paths
+
+    def discard(self, paths: Set[TreePath]) -> tuple[TreePath, ...]:
+        """Remove the observations of these paths. Returns the paths that had any."""
+        if found := paths and paths & set(self._paths):
+            kept = [path not in found for path in self._paths]
+            self._items, self._paths = deque(compress(self._items, kept)), deque(compress(self._paths, kept))
+        return tuple(sorted(found))
 
     def take(self, most: int) -> PackedObservations:
         """Remove and return the first ones."""

@@ -339,6 +339,8 @@ class Scheduler:
             self.pending.report(unlisted, now, attributes_only=unlisted)
             if any(one.pending for one in requests):
                 paths.update(self.pending.reported_by(now))
+            if self.held.barrier is not None:  # each commit that meets a held change asks for a scan, without end
+                paths.update(self.pending.complete_by(self.held.barrier))
             self._begin(paths | unlisted, requests, now, any(one.at_once for one in requests))
         elif not (whole or paused or self._view.index_lags()):  # else a busy file would make the lag grow for ever
             self._begin_due(now)

@@ -10,9 +10,10 @@ from l2sync.base.wakeups import Wake
 from l2sync.frames import Done, Kind, Stage
 from l2sync.modtree import Entry, Order, Target, TreePath, as_written, directories_above
 from l2sync.modtree.codec import packed_dot
-from l2sync.modtree.merge import kept_directories
+from l2sync.modtree.merge import kept_directories, with_applied_rights
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, compare_with
+from l2sync.modtree.rights_version import is_changed_in_place
 from l2sync.node.api import Adopted, BatchKey, Commit, Committed, Discard, Persist, Rescan
 from l2sync.node.base.context import Context
 from l2sync.node.safety.local_undo import make_way
@@ -20,7 +21,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 from .closed_ancestors import keep_closed, relied_on
 from .commit_queue import CommitQueue
-from .commit_stages import CommitStages
+from .commit_stages import CommitStages, sets_only_rights
 from .confinement import confine
 from .entry_filter import adopt_standing, without_held_paths
 from .group_commit import absorb, group_of
@@ -159,7 +160,7 @@ class BatchCommits:
 
     def _commit_round(self, batch: IncomingBatch) -> None:
         assert batch.rounds is not None
-        targets = batch.rounds.next()
+        targets = batch.rounds.next(batch.shared.tree)
         last = not batch.rounds.waiting
         wake = Wake.COMMITTED if last and batch.is_small else Wake.RESULT
         self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency, batch.relied_on))
@@ -193,10 +194,11 @@ class BatchCommits:
         rounds.done(event)
         if event.changed:
             left_out = set(event.changed).difference(event.failed)
-            entries = [one.entry for one in rounds.doing if one.entry.path in left_out]
-            entries += (one.entry for one in rounds.take_stranded())
-            batch.shared.caught_up.skip((entry.path for entry in entries if not entry.deleted), now)
-            batch.put_off.update((entry.path, CATCHING_UP) for entry in entries)  # so that the origin's flush waits
+            targets = [target for target in rounds.doing if target.entry.path in left_out] + rounds.take_stranded()
+            lacking = (target.entry for target in targets if not sets_only_rights(target))
+            batch.shared.caught_up.skip((entry.path for entry in lacking if not entry.deleted), now)
+            # So that the origin's flush waits.
+            batch.put_off.update((target.entry.path, CATCHING_UP) for target in targets)
         if rounds.waiting:
             self._commit_round(batch)
             return
@@ -232,7 +234,13 @@ class BatchCommits:
                 if mine is not None and entry.is_pointer and mine.dot != entry.dot:
                     shared.unsent.cancel_relay(entry.path)
             else:
-                since.append(mine)
+                if (merged := with_applied_rights(mine, entry)) is not None:
+                    taken.append((merged, mine))
+                since.append(merged or mine)
+        if shared.found:  # such a result would undo the rights
+            reset = {entry.path for entry, mine in taken if mine is not None and is_changed_in_place(mine, entry)}
+            if stale := shared.found.discard(reset):
+                self.ctx.emit(Rescan(shared.name, stale))
         writers = set(filter(shared.write_counter.is_own, {entry.dot[0] for entry, _ in taken}))
         own = [entry.path for entry, mine in taken if entry.dot[0] in writers and _is_own_deletion(entry, mine)]
         author = shared.author(self.ctx.name)

@@ -10,10 +10,10 @@ from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline
 from l2sync.frames import Digests
-from l2sync.modtree import Entry, Kind, TreePath, ancestors, as_written, covers, merge
+from l2sync.modtree import Entry, Kind, TreePath, ancestors, as_written, covers, merge, parent
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
-from l2sync.modtree.opened_directory import opens, relies_on
+from l2sync.modtree.opened_directory import opens, relies_on, shows
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.base.component import Component
@@ -192,7 +192,7 @@ def _without_blocked(
     shared = batch.shared
     openings = {path for path in check.deferred if not (plan.view(path) or check.deferred[path]).deleted}
     blocked = openings & check.blockers(plan).keys() if check.is_listed else openings
-    withheld = _relying(check, entries, openings)
+    withheld = _relying(check, batch, entries, openings)
     if withheld or check.withheld:
         ordered = [entry for entry in entries if entry.path not in check.openings and must_follow(entry)]
         followers = {entry.path for entry in ordered if not check.awaits(entry)}
@@ -212,15 +212,22 @@ def _without_blocked(
     return [entry for entry in entries if entry.path not in left_out]
 
 
-def _relying(check: OpeningCheck, entries: list[Entry], openings: Set[TreePath]) -> set[TreePath]:
-    """The new content below those openings that also keep somebody out, and can't precede it in this commit."""
-    get = check.shared.tree.get
-    closing = {path for path in openings if check.may_withhold and opens(as_directory(check.deferred[path]), get(path))}
+def _relying(check: OpeningCheck, batch: IncomingBatch, entries: list[Entry], openings: Set[TreePath]) -> set[TreePath]:
+    """The new content that users would get to whom an opening shuts out, if that can't precede it in this commit."""
+    get, relying = check.shared.tree.get, set[TreePath]()
+    # A host that lacks the change doesn't rely on it.
+    sent = map(as_directory, check.deferred.values()) if batch.key[0] == check.session else batch.closed
+    pairs = ((new, get(new.path)) for new in sent if check.may_withhold and new.path in openings)
+    closing = {new.path: (new, old) for new, old in pairs if old is not None and opens(new, old)}
     if closing and check.is_listed:
-        closing &= check.blockers(MergePlan(check.shared.tree)).keys()
-    below = ((entry, top) for entry in entries if closing for top in closing.intersection(ancestors(entry.path)))
-    new = (entry for entry, top in below if relies_on(check.deferred[top], get(entry.path), entry))
-    return {entry.path for entry in new if not check.awaits(entry)}
+        closing = {path: closing[path] for path in closing.keys() & check.blockers(MergePlan(check.shared.tree))}
+    for entry in sorted(entries, key=lambda entry: entry.path) if closing else ():
+        mine, above = get(entry.path), (closing[top] for top in closing.keys() & ancestors(entry.path))
+        is_shown = any(relies_on(new, mine, entry) and shows(new, old, entry) for new, old in above)
+        is_orphan = parent(entry.path) in relying and (mine is None or mine.deleted) and not entry.deleted
+        if (is_shown or is_orphan) and not check.awaits(entry):
+            relying.add(entry.path)
+    return relying
 
 
 def _unknown_to_writer(check: OpeningCheck, opening: Entry) -> list[TreePath]:

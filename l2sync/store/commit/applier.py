@@ -330,7 +330,8 @@ class Applier:
     def _verdict(self, job: Job) -> Precondition:
         """Check a job's precondition. If its path was changed, the job is ended here. Raises OSError."""
         verdict, seen = self._judge.verdict(job), self._reported.get(job.path)
-        if verdict is Precondition.FREE and seen and job.before and not job.before.same_state(seen[1]):
+        is_reported = seen and job.before and not job.before.same_state(seen[1]) and not job.commutes_with(*seen)
+        if verdict is Precondition.FREE and is_reported:
             verdict = Precondition.CHANGED  # the report gets a version, and the target would look like a later write
         if verdict is Precondition.CHANGED and self._judge.unseen(job):
             self.outcomes.fail(job, "something that is not synced is there")

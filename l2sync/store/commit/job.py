@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass, field
 
-from l2sync.modtree import Entry, Kind, TreePath
-from l2sync.modtree.rights_version import differs_only_in_rights, is_changed_in_place
+from l2sync.modtree import Entry, Kind, Observation, TreePath
+from l2sync.modtree.rights_version import differs_only_in_rights, is_changed_in_place, rights
+from l2sync.store.fs.stat import signed_identity
 from l2sync.store.fs.xattrs import Attributes
 from l2sync.store.index.index import Row
 
@@ -69,6 +70,17 @@ class Job:
         if before is None or entry.kind is not Kind.FILE or self.parts:
             return False
         return differs_only_in_rights(before, entry) and is_changed_in_place(before, entry)
+
+    def commutes_with(self, signed: bytes, seen: Observation) -> bool:
+        """Whether the job only sets rights, and a scan has found a write to the same inode that has left them alone.
+
+        The node merges both afterwards. Else the scans of a busy log could overtake the job again and again.
+        """
+        before, entry = self.before, self.entry
+        if before is None or self.row is None or signed_identity(signed) != signed_identity(self.row.signature):
+            return False
+        sets_rights = self.sets_rights or (entry.kind is Kind.DIR and is_changed_in_place(before, entry))
+        return sets_rights and seen.kind is before.kind and rights(seen) == rights(before) != rights(entry)
 
     @property
     def alike_by_name(self) -> bool:

@@ -153,3 +153,15 @@ def test_a_directory_whose_content_has_changed_keeps_no_interim_mode(hosts):
     (a.root / "site/logs/old").chmod(0o711)
     (b.root / "site/logs/old/file").write_text("not scanned yet")
     assert b.mirror(a).changed == [b"site/logs/old"] and rights(b.root / "site/logs/old") == (0o750, WEB, WEB)
+
+
+@pytest.mark.parametrize("path", ["site/logs/log", "site/logs"])
+def test_a_write_that_a_scan_has_just_reported_does_not_stop_it(hosts, path):
+    a, b = hosts
+    os.chown(a.root / path, DEPLOY, -1)
+    with (b.root / "site/logs/log").open("a", buffering=1) as writer:
+        writer.write("two\n")
+        (b.root / "site/logs/upload").touch()
+        assert path.encode() in {seen.path for seen in b.store.scan(None)}
+        result = b.mirror(a)
+    assert not result.failed and not result.changed and rights(b.root / path)[1] == DEPLOY
