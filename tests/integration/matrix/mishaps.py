@@ -173,12 +173,18 @@ class IgnoredCache(Mishap):
             # An owner can't be kept out by a mode.
             gained = [(user, path) for user, path in admitted(agent.tree, self._caches) - self._admitted if user != WWW]
             faults += [f"{path} on web{agent.number} is disclosed to {user.name}" for user, path in gained]
+            lost = self._admitted & admitted(trial.control, self._caches) - admitted(agent.tree, self._caches)
+            faults += [f"{path} on web{agent.number} is closed to {user.name}" for user, path in lost]
             faults += self._needless_changes(agent)
         return faults
 
     def _needless_changes(self, agent: Agent) -> list[str]:
         parents = {os.path.dirname(path) for path in self._caches}
         opened = {parent for _, parent in admitted(agent.tree, parents) - self._in_parents}
+        # An agent doesn't know a user's groups, so a closed site's new owner may be in that of `uploads`.
+        sites = {cell.name: (self._before[cell.name], os.stat(agent.tree / cell.name)) for cell in self.trial.cells}
+        handed_over = (site for site, (was, now) in sites.items() if now.st_uid != was.uid and not was.mode & 0o011)
+        opened |= {f"{site}/uploads" for site in handed_over}
         faults = []
         for path in self._caches:
             was, page = self._before[path], self._before[f"{path}/page"]
