@@ -221,7 +221,7 @@ def merge(mine: Entry | None, theirs: Entry) -> Resolution:
 
 
 def with_applied_rights(mine: Entry, applied: Entry) -> Entry | None:
-    """The merge of a scanned write with the rights that a commit sets on its inode meanwhile; None in any other case."""
+    """The merge of a scanned write with the rights that a commit sets on its inode meanwhile; else None."""
     winner, copies = merge(mine, applied)
     is_same = mine.kind is applied.kind and (mine.kind is Kind.DIR or winner.dot == mine.dot)
     return winner if is_same and not copies and rights(winner) == rights(applied) != rights(mine) else None

@@ -78,8 +78,8 @@ class CommitStages:
             rounds[height(path) if path in early else last].append(target)
         return cls(rounds, copies_of, plan.gave_way, closing)
 
-    def next(self, tree: ModTree) -> PackedTargets:
-        """The targets of the next stage, without those whose conflict copies are missing."""
+    def next(self, tree: ModTree | None = None) -> PackedTargets:
+        """The targets of the next stage, without those whose conflict copies are missing. ``tree``: see `_rebased`."""
         doing = list[Target]()
         for target in self.waiting.pop(0):
             path = target.entry.path
@@ -89,7 +89,7 @@ class CommitStages:
                 why = next(reasons, "something else is at its path")
                 self.failed[path] = f"its conflict copy cannot be made: {why}"
             else:
-                doing.append(_rebased(target, tree) if self.applied else target)
+                doing.append(_rebased(target, tree) if tree is not None and self.applied else target)
         self.doing = PackedTargets(doing, self.files, self.expected)
         return self.doing
 
