@@ -49,7 +49,7 @@ class OpeningCheck:
     deferred: dict[TreePath, Entry] = field(default_factory=dict)
     """The openings that their sender has committed, and this node has not."""
     withheld: set[TreePath] = field(default_factory=set)
-    """New content and wider rights below those of them that also keep somebody out."""
+    """New content and wider rights below those of them that also keep somebody out. Each has one above it."""
     may_withhold: bool = True
     """False once an opening waits for a pointer, which follows that content in turn."""
     unsent: set[TreePath] = field(default_factory=set)

@@ -55,8 +55,7 @@ class OpeningGate(Component):
 
     def withheld(self, shared: SharedTree) -> set[TreePath]:
         """The paths whose new entries wait for an opening."""
-        pairs = ((path, check.deferred.keys()) for check in self._checks_of(shared) for path in check.withheld)
-        return {path for path, deferred in pairs if not deferred.isdisjoint(ancestors(path))}
+        return {path for check in self._checks_of(shared) for path in check.withheld}
 
     def _checks_of(self, shared: SharedTree) -> list[OpeningCheck]:
         return [check for check in self._checks if check.shared is shared]
@@ -79,7 +78,7 @@ class OpeningGate(Component):
                 elif path in found and not opens(as_directory(checked), as_directory(entry)):
                     check.openings[path] = unchecked.pop(path)
                 else:  # closed again or opened further, maybe after more was removed
-                    _end(check, path)
+                    _end(check, path, now)
         if unchecked and (peer := self.ctx.cluster.cluster_state.sessions.get(batch.key[0])) is not None:
             probe = Probe(peer.session, next(self._numbers), [])
             is_behind = not (shared.caught_up.with_peer(peer, batch.number) or shared.joining)
@@ -108,17 +107,14 @@ class OpeningGate(Component):
         before, rule = None, merge_rule(shared)
         while before != len(admitted):  # an opening may have counted on what another one holds back
             before, plan = len(admitted), make_plan(shared.tree, admitted, shared.receives_only, rule)
-            for check in checks:
-                admitted = _without_blocked(check, batch, admitted, plan, now)
+            admitted = _without_blocked(checks, batch, admitted, plan, now)
             admitted = list(without_early_pointers(self.ctx, batch, admitted))
         paths = {entry.path for entry in admitted}
         for check in checks:
             for path, entry in list(check.deferred.items()):
                 if path in paths or not is_news(shared.tree.get(path), entry):
                     unknown[path] = _unknown_to_writer(check, entry)
-                    _end(check, path)
-                    if check.withheld:  # later pointers wait for a catch-up, which brings that content
-                        shared.caught_up.missed(now)
+                    _end(check, path, now)
         self._drop_ended(now)
         return admitted, unknown
 
@@ -186,27 +182,32 @@ class OpeningGate(Component):
 
 
 def _without_blocked(
-    check: OpeningCheck, batch: IncomingBatch, entries: list[Entry], plan: MergePlan, now: int
+    checks: list[OpeningCheck], batch: IncomingBatch, entries: list[Entry], plan: MergePlan, now: int
 ) -> list[Entry]:
-    """Leave out a check's openings that must wait, and what waits for those in turn."""
-    shared = batch.shared
-    openings = {path for path in check.deferred if not (plan.view(path) or check.deferred[path]).deleted}
-    blocked = openings & check.blockers(plan).keys() if check.is_listed else openings
-    withheld = _relying(check, batch, entries, openings)
-    if withheld or check.withheld:
-        ordered = [entry for entry in entries if entry.path not in check.openings and must_follow(entry)]
-        followers = {entry.path for entry in ordered if not check.awaits(entry)}
+    """Leave out the openings that must wait, and what waits for those in turn."""
+    caught_up, blocked, unlisted = batch.shared.caught_up, set[TreePath](), set[TreePath]()
+    had_withheld, withheld = any(check.withheld for check in checks), set[TreePath]()
+    for check in checks:
+        openings = {path for path, entry in check.deferred.items() if not (plan.view(path) or entry).deleted}
+        blocked |= openings & check.blockers(plan).keys() if check.is_listed else openings
+        unlisted |= set() if check.is_listed else openings
+        relying = _relying(check, batch, entries, openings)
+        check.withheld |= relying
+        withheld |= relying
+    if withheld or had_withheld:
+        opened = {path for check in checks for path in check.openings}
+        ordered = [entry for entry in entries if entry.path not in opened and must_follow(entry)]
+        followers = {entry.path for entry in ordered if not any(check.awaits(entry) for check in checks)}
+        withheld |= followers
         if len(followers) < len(ordered) and any(entry.is_pointer for entry in ordered):
-            # The opening would wait for itself. So the content goes first after all, under the old rights.
-            withheld = {entry.path for entry in ordered} if check.withheld else set()
-            if check.withheld:
-                shared.caught_up.missed(now)
-            check.withheld, check.may_withhold = set(), False
-        else:
-            check.withheld |= withheld
-            withheld |= followers
+            # An opening would wait for itself. So the content goes first after all, under the old rights.
+            withheld = {entry.path for entry in ordered if had_withheld}
+            for check in checks:
+                check.withheld, check.may_withhold = set(), False
+            if had_withheld:
+                caught_up.missed(now)
     # Links may rely on these. They don't wait for an opening that is blocked, which may itself wait for a rename.
-    shared.caught_up.skip(sorted(withheld if check.is_listed else withheld | blocked), now)
+    caught_up.skip(sorted(withheld | unlisted), now)
     left_out = blocked | withheld
     batch.put_off.update((path, CATCHING_UP) for path in batch.relevant.paths if path in left_out)
     return [entry for entry in entries if entry.path not in left_out]
@@ -239,9 +240,12 @@ def _unknown_to_writer(check: OpeningCheck, opening: Entry) -> list[TreePath]:
     return [*unsent, *hidden_from(shared, check.peer, opening.path)]
 
 
-def _end(check: OpeningCheck, path: TreePath) -> None:
+def _end(check: OpeningCheck, path: TreePath, now: int) -> None:
     del check.openings[path]
     check.deferred.pop(path, None)
+    if released := {below for below in check.withheld if check.deferred.keys().isdisjoint(ancestors(below))}:
+        check.withheld -= released
+        check.shared.caught_up.missed(now)  # later pointers wait for a catch-up, which brings that content
 
 
 def _opens(shared: SharedTree, entry: Entry) -> bool:
