@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from itertools import count
 
 from blake3 import blake3
+from msgspec.structs import astuple
 
 from l2sync.base.in_use import IN_USE
 from l2sync.base.time_units import SECOND
@@ -26,6 +28,7 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree.exclude_rules import NOTHING, ExcludeRules
+from l2sync.modtree.rights_version import ChangedInPlace, rights
 from l2sync.node.api import (
     AwaitScans,
     CheckWriters,
@@ -81,6 +84,9 @@ class Node:
     target: bytes = b""
     xattrs: tuple[tuple[bytes, bytes], ...] = ()
     uid: int = 0
+    gid: int = 0
+    inode: int = field(default_factory=count(1).__next__, compare=False, repr=False)
+    """A copy by ``replace`` keeps it, as a change in place does."""
 
 
 @dataclass
@@ -91,6 +97,9 @@ class SimDisk:
     replica: int
     files: dict[TreePath, Node] = field(default_factory=lambda: {ROOT: Node(Kind.DIR, mode=0o755)})
     index: dict[TreePath, Entry] = field(default_factory=dict)
+    indexed_inodes: dict[TreePath, int] = field(default_factory=dict)
+    scanned_inodes: dict[TreePath, int] = field(default_factory=dict)
+    """Those of reported changes, until the index has them."""
     counter: int = 0
     staged: dict[tuple[int, int], tuple[list[Chunk], dict[bytes, bytes]]] = field(default_factory=dict)
     paused: str | None = None
@@ -182,7 +191,8 @@ class SimDisk:
     def tree(self) -> dict[bytes, tuple[object, ...]]:
         """Return the whole tree in a form that can be compared with other disks."""
         return {
-            bytes(p): (n.kind, n.data, n.mode, n.mtime_ns, n.target, n.xattrs, n.uid) for p, n in self.files.items()
+            bytes(p): (n.kind, n.data, n.mode, n.mtime_ns, n.target, n.xattrs, n.uid, n.gid)
+            for p, n in self.files.items()
         }
 
     # --- requests of the node ---------------------------------------------------------------------
@@ -227,11 +237,15 @@ class SimDisk:
                 continue
             seen = self._observe(path)
             old = self.index.get(path)
-            if old is None or old.deleted:
-                if not seen.deleted:
-                    found.append(seen)
-            elif seen.look() != look_of(old):
-                found.append(seen)
+            inode = 0 if seen.deleted else self.files[path].inode
+            if seen.look() == look_of(old):
+                self.indexed_inodes[path] = inode
+                continue
+            is_in_place = (
+                old is not None and not (old.deleted or seen.deleted) and self.indexed_inodes.get(path) == inode
+            )
+            found.append(ChangedInPlace(*astuple(seen)) if is_in_place and rights(old) != rights(seen) else seen)
+            self.scanned_inodes[path] = inode
         return Observed(self.name, tuple(found), paths is None, dict(self.cannot_read), looked=paths)
 
     def _observe(self, path: TreePath) -> Observation:
@@ -244,6 +258,7 @@ class SimDisk:
             kind=node.kind,
             mode=node.mode,
             uid=node.uid,
+            gid=node.gid,
             mtime_ns=node.mtime_ns,
             size=len(node.data),
             target=node.target,
@@ -256,6 +271,8 @@ class SimDisk:
         match request:
             case Persist(_, entries, counter):
                 self.index.update((e.path, e) for e in entries)
+                for path in self.scanned_inodes.keys() & {entry.path for entry in entries}:
+                    self.indexed_inodes[path] = self.scanned_inodes.pop(path)
                 self.counter = max(self.counter, counter)
             case RecordLastFinal(_, dot):
                 self.last_final = dot
@@ -403,8 +420,9 @@ class SimDisk:
                     self.kept[entry.path] = gone
             else:
                 data = b"".join(have[c.hash] for c in entry.chunk_list())
-                look = (entry.mode, entry.mtime_ns, entry.target, entry.xattrs, entry.uid)
+                look = (entry.mode, entry.mtime_ns, entry.target, entry.xattrs, entry.uid, entry.gid)
                 self.files[entry.path] = Node(entry.kind, data, *look)
+                self.indexed_inodes[entry.path] = self.files[entry.path].inode
             self.index[entry.path] = entry
             applied.append(entry)
         return Committed(self.name, key, tuple(applied), tuple(changed), failed)

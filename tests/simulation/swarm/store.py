@@ -10,8 +10,10 @@ from random import Random
 from typing import TypeAlias
 
 from blake3 import blake3
+from msgspec.structs import astuple
 
 from l2sync.modtree import ROOT, Chunk, Entry, Kind, Observation, TreePath, covers, may_follow, pack_chunks, parent
+from l2sync.modtree.rights_version import ChangedInPlace
 from l2sync.node import api
 
 from .index import Index
@@ -139,8 +141,12 @@ class Store:
             seen = self.observe(path)
             changed = seen.look() != look_of(self.index.get(path)) or self.is_rename_target(path)
             if changed or seen.look() != self.reported.get(path, seen).look():
-                found.append(seen)
+                found.append(ChangedInPlace(*astuple(seen)) if self._has_new_mode_in_place(seen) else seen)
         return found
+
+    def _has_new_mode_in_place(self, seen: Observation) -> bool:
+        before, inode = self.index.alive(seen.path), self.volume.live.get(seen.path)
+        return before is not None and before.mode != seen.mode and self.index.paths.get(inode) == seen.path
 
     def is_rename_target(self, path: TreePath) -> bool:
         """Whether the inode at a path has come from another one."""
