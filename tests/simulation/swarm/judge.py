@@ -12,8 +12,7 @@ from blake3 import blake3
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, as_written, name, parent
 from l2sync.modtree.merge import is_conflict_copy, is_copy
 from l2sync.modtree.replicas import lineage
-from l2sync.modtree.rights_version import unseen_marks
-from l2sync.node.batches.closed_ancestors import is_marked
+from l2sync.modtree.rights_version import was_confined
 
 from .busy import no_batch_given_up
 from .host import Host
@@ -292,39 +291,55 @@ def _went_aside_with_its_directory(world: World, found: Entry) -> bool:
     return any(one.kind in (Kind.FILE, Kind.LINK) for place in places for one in versions.get(place, ()))
 
 
-def _was_restricted(world: World, file: Entry) -> bool:
-    """Whether a node has restricted a file to its owner, and a directory above it has been closed, and less so."""
-    modes = ({one.mode for one in world.ledger.version_log.surviving(path)} for path in ancestors(file.path))
-    return is_marked(file) and any(
-        closed & 0o055 != 0o055 and other & ~closed & 0o077 for one in modes for closed in one for other in one
-    )
+def _only_chmod_of(world: World, chmod: Entry, other: Entry) -> bool:
+    """Whether a version has changed only the mode of content that the other's author had before him."""
+    content = world.ledger.version_log.chmods.get(chmod.dot)
+    return content is not None and other.version.counter(content[0]) >= content[1]
 
 
-def _beat_a_restricted_file(world: World, stands: Entry, wanted: Entry) -> bool:
-    """Whether a file is as private as a restricted loser that had a change of rights which its author missed."""
-    losers = (one for one in world.ledger.version_log.indexed[stands.path] if _saw(stands, one))
-    return not stands.mode & 0o077 and any(
-        _was_restricted(world, one) and any(unseen_marks(one, wanted)) for one in losers
-    )
+def _without_chmods(world: World, latest: list[Entry]) -> list[Entry]:
+    """The versions that may stand. A chmod yields to a concurrent edit, touch or deletion of the same file."""
+
+    def yields(one: Entry, other: Entry) -> bool:
+        return (
+            _only_chmod_of(world, one, other) and not _only_chmod_of(world, other, one) and one.look() != other.look()
+        )
+
+    return [one for one in latest if not any(yields(one, other) for other in latest)] or latest
 
 
-def _deniable(wanted: Entry, written: list[Entry]) -> int:
-    """The mode bits that a file may lose: those that a member's version lacks, in a conflict that its author missed."""
-    kinds = (Kind.FILE, Kind.TOMBSTONE) if wanted.kind is Kind.FILE else ()
-    files = [one for one in written if one.kind in kinds and not one.found]
-    conflicts = ((one, other) for one, other in permutations(files, 2) if not _saw(one, other) and not _saw(other, one))
-    limits = [one for one, other in conflicts if not (_saw(wanted, one) and _saw(wanted, other))]
-    return reduce(or_, (~one.mode & 0o7777 for one in limits), 0)
+def _withheld(world: World, entry: Entry) -> int:
+    """The mode bits that a confined entry may lose: those of a class that a directory above it has kept out."""
+    if not was_confined(entry, None):
+        return 0
+    log = world.ledger.version_log
+    modes = (one.mode for path in ancestors(entry.path) for one in log.written.get(path, ()) if one.kind is Kind.DIR)
+    return reduce(or_, (bits for mode in modes for bits in (0o070, 0o007) if not mode & bits & 0o011), 0)
 
 
-def _deniable_in_copy(world: World, copy: TreePath) -> int:
-    """The mode bits that a conflict copy may lose: those that a member's version of its original lacks."""
-    originals = (entries for path, entries in world.ledger.versions.items() if _is_copy_of(copy, path) and path != copy)
-    return reduce(or_, (~one.mode & 0o7777 for entries in originals for one in entries if _may_narrow(one)), 0)
+def _concurrent(wanted: Entry, written: list[Entry]) -> list[Entry]:
+    """The members' versions that were in a conflict which the author of the wanted one has missed."""
+    kinds = (wanted.kind, Kind.TOMBSTONE) if wanted.kind in (Kind.FILE, Kind.DIR) else ()
+    alike = [one for one in written if one.kind in kinds]
+    conflicts = ((one, other) for one, other in permutations(alike, 2) if not _saw(one, other) and not _saw(other, one))
+    return [one for one, other in conflicts if not one.found and not (_saw(wanted, one) and _saw(wanted, other))]
 
 
-def _may_narrow(version: Entry) -> bool:
-    return version.kind in (Kind.FILE, Kind.TOMBSTONE) and not version.found
+def _merged_mode(world: World, stands: Entry, wanted: Entry, written: list[Entry]) -> int:
+    """The wanted mode, with those differences of what stands that a concurrent version or a confinement explains.
+
+    A bit may go if such a version lacks it, and come if one has it.
+    """
+    others = _concurrent(wanted, written) + (_originals(world, wanted.path) if is_copy(wanted) else [])
+    deniable = reduce(or_, (~one.mode & 0o7777 for one in others), _withheld(world, stands))
+    grantable = reduce(or_, (one.mode for one in others if not one.deleted), 0)
+    return wanted.mode & ~(deniable & ~stands.mode) | grantable & stands.mode
+
+
+def _originals(world: World, copy: TreePath) -> list[Entry]:
+    """The members' versions of the file of which a path is a conflict copy."""
+    found = (entries for path, entries in world.ledger.versions.items() if _is_copy_of(copy, path) and path != copy)
+    return [one for entries in found for one in entries if one.kind in (Kind.FILE, Kind.TOMBSTONE) and not one.found]
 
 
 def _as_the_rules_say(world: World) -> None:
@@ -346,6 +361,7 @@ def _as_the_rules_say(world: World) -> None:
         latest = [e for e in written.values() if not any(_saw(other, e) for other in written.values())]
         if not latest:
             raise Violation(f"in a circle: each version of {path!r} was written in knowledge of another")
+        latest = _without_chmods(world, latest)
         wanted, stands = max(latest, key=_rank), final.get(path)
         if stands is not None and stands.lingers:
             if not any(parent(other) == path and not one.deleted for other, one in final.items() if other != ROOT):
@@ -378,11 +394,7 @@ def _as_the_rules_say(world: World) -> None:
             continue
         if stands is not None and _inherited_a_lead(world, stands, wanted, latest):
             continue
-        if stands is not None and (_was_restricted(world, stands) or _beat_a_restricted_file(world, stands, wanted)):
-            wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~0o077)
         if stands is not None and stands.mode != wanted.mode:
-            in_copy = _deniable_in_copy(world, path) if is_copy(wanted) else 0
-            denied = (_deniable(wanted, list(written.values())) | in_copy) & ~stands.mode
-            wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~denied)
+            wanted = msgspec.structs.replace(wanted, mode=_merged_mode(world, stands, wanted, list(written.values())))
         if stands is None or stands.dot != wanted.dot or stands.look() != wanted.look():
             raise Violation(f"wrong winner: {path!r} is {_told(stands)}, the rules say {_told(wanted)}")

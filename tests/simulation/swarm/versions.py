@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from l2sync.modtree import Entry, TreePath
+from l2sync.modtree import Entry, Kind, TreePath
 
 from .index import Index
 
@@ -24,6 +24,9 @@ class VersionLog:
         """By path: its versions, each with the number of the host that made it."""
         self.indexed: dict[TreePath, list[Entry]] = {}
         """By path: all entries that came to any index, in order."""
+        self.chmods: dict[tuple[int, int], tuple[int, int]] = {}
+        """By the dot of a write that has changed only a file's mode: the dot of the write that made its content."""
+        self._last: dict[tuple[int, TreePath], Entry] = {}
         self._dropped: dict[TreePath, list[tuple[Entry, int]]] = {}
         """By path: the dropped versions, each with the length of ``indexed`` at that time."""
 
@@ -31,8 +34,17 @@ class VersionLog:
         """Note that an entry has come to a host's index. It is a new version unless a merge made it of a known one."""
         self.indexed.setdefault(entry.path, []).append(entry)
         versions = self.written.setdefault(entry.path, {})
+        before, self._last[host, entry.path] = self._last.get((host, entry.path)), entry
+        if before is not None and all(entry.dot != version.dot for version in versions):
+            self._note_chmod(before, entry)
         if not any(_is_merged_from(entry, version) for version in versions):
             versions[entry] = host
+
+    def _note_chmod(self, old: Entry, new: Entry) -> None:
+        """A write that repeats a chmod under a new dot is one too."""
+        is_kept = new.kind is Kind.FILE and new.same_content(old) and new.mtime_ns == old.mtime_ns
+        if is_kept and not new.found and (new.mode != old.mode or old.dot in self.chmods):
+            self.chmods[new.dot] = self.chmods.get(old.dot, old.dot)
 
     def drop(self, path: TreePath, remaining: Iterable[Index], author: int | None = None) -> None:
         """Note that a path's versions are dropped if no ``remaining`` index includes them; ``author``: only his."""
