@@ -1,4 +1,4 @@
-"""A concurrent touch or edit doesn't undo a change that narrows a file's rights (decision 16). Real stores."""
+"""A concurrent touch or edit doesn't undo a change of a file's rights (decision 158). Real stores."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 
 from l2sync.modtree.acl import ACCESS_ACL, GROUP_OBJ, acl_entries
 from l2sync.modtree.acl import USER as NAMED_USER
+from l2sync.store import TreeOptions
 from tests.rig.packed_acl import acl
 
 from .opened import FORMER_OWNER, USER, mode, world, write
@@ -73,18 +74,21 @@ def rights(path):
 @pytest.mark.root
 @pytest.mark.parametrize("content", [b"page", b"edited"], ids=["touch", "edit"])
 @pytest.mark.parametrize(
-    ("before", "after", "edited"),
+    ("before", "after"),
     [
-        pytest.param((0o600, USER, USER), (0o600, 0, 0), None, id="chown"),
-        pytest.param((0o644, 0, 0), (0o640, USER, USER), (0o640, USER, USER), id="chown of root's file"),
-        pytest.param((0o640, 0, FORMER_OWNER), (0o640, 0, USER), (0o600, 0, FORMER_OWNER), id="chgrp"),
-        pytest.param((0o640, 0, 0, USER, FORMER_OWNER), (0o640, 0, 0, USER), (0o640, 0, 0, USER), id="setfacl"),
-        pytest.param((0o4755, 0, 0), (0o755, 0, 0), (0o755, 0, 0), id="chmod u-s"),
+        pytest.param((0o600, USER, USER), (0o600, 0, 0), id="chown"),
+        pytest.param((0o644, 0, 0), (0o640, USER, USER), id="chown of root's file"),
+        pytest.param((0o640, 0, FORMER_OWNER), (0o640, 0, USER), id="chgrp"),
+        pytest.param((0o640, 0, 0, USER, FORMER_OWNER), (0o640, 0, 0, USER), id="setfacl revokes"),
+        pytest.param((0o640, 0, 0), (0o640, 0, 0, USER), id="setfacl grants"),
+        pytest.param((0o600, 0, 0), (0o644, 0, 0), id="chmod grants"),
+        pytest.param((0o4755, 0, 0), (0o755, 0, 0), id="chmod u-s"),
     ],
 )
-def test_a_later_write_gives_no_revoked_right_back(world, content, before, after, edited):
-    """``edited``: the rights of the edit, or None if it becomes the conflict copy."""
+def test_new_rights_and_a_concurrent_write_both_take_effect(world, content, before, after):
     pages = [one / "page" for one in world.closed]
+    for disk in world.disks:
+        disk.store.reconfigure(TreeOptions(privileged=True))
     for step in before, after:
         set_rights(pages[0], *step)
         world.scan(0)
@@ -95,9 +99,8 @@ def test_a_later_write_gives_no_revoked_right_back(world, content, before, after
     os.utime(pages[1], (LATER, LATER))
     world.start(world.hosts[1])
     world.converge()
-    expected = (content, edited) if edited and content != b"page" else (b"page", after)
-    assert {(one.read_bytes(), rights(one)) for one in pages} == {expected}
-    assert {b"page", content} <= world.contents()
+    assert {(one.read_bytes(), one.stat().st_mtime, rights(one)) for one in pages} == {(content, LATER, after)}
+    assert not list(world.closed[2].glob("*.conflict-*"))
 
 
 @pytest.mark.root
@@ -110,10 +113,11 @@ def test_a_chown_counts_if_it_is_scanned_with_an_edit(world):
     os.chown(pages[0], 0, 0)
     pages[0].write_bytes(b"root's")
     world.scan(0)
-    write(pages[1], b"forged", LATER)
+    write(pages[1], b"later", LATER)
     world.start(world.hosts[1])
     world.converge()
-    assert {(one.read_bytes(), one.stat().st_uid) for one in pages} == {(b"root's", 0)}
+    assert {(one.read_bytes(), one.stat().st_uid) for one in pages} == {(b"later", 0)}
+    assert b"root's" in world.contents()
 
 
 def test_a_conflict_copy_is_no_more_open_than_the_file_has_become(world):
@@ -128,3 +132,23 @@ def test_a_conflict_copy_is_no_more_open_than_the_file_has_become(world):
     world.converge()
     copies = [copy for one in world.closed for copy in one.glob("page.conflict-*")]
     assert [(one.read_bytes(), mode(one)) for one in copies] == [(b"secret", 0o600)] * len(pages)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("replaced_at", [LATER - 1, LATER + 1], ids=["loses", "wins"])
+def test_a_user_who_replaces_a_file_gets_no_concurrent_edit(world, replaced_at):
+    pages = [one / "page" for one in world.closed]
+    pages[0].chmod(0o600)
+    world.scan(0)
+    world.converge()
+    world.away(1)
+    write(own := pages[0].with_name("own"), b"replaced", replaced_at)
+    os.chown(own, USER, USER)
+    own.rename(pages[0])
+    world.scan(0)
+    pages[1].write_bytes(b"edited")
+    os.utime(pages[1], (LATER, LATER))
+    world.start(world.hosts[1])
+    world.converge()
+    found = {file.read_bytes(): rights(file) for file in world.closed[2].glob("page*")}
+    assert found[b"edited"] == (0o600, 0, 0) and found[b"replaced"][1:] == (USER, USER)

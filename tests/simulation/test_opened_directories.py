@@ -1,4 +1,4 @@
-"""No node shows a file in an opened directory that was never in it where it was opened. Nodes have real stores."""
+"""A directory opens only after the removals and narrowings that its writer had made below it. Real stores."""
 
 from __future__ import annotations
 
@@ -95,15 +95,26 @@ def test_the_deletion_waits_for_a_lock(world: WatchedWorld) -> None:
 
 @pytest.mark.system
 def test_the_sender_fails_while_the_directory_waits(world: WatchedWorld) -> None:
-    with (world.closed[2] / "sub/key").open("a"):
-        remove_and_open(world, "delete")
-        world.run(3 * SECOND)
-        world.away(0)
-        assert (mode(world.closed[1]), mode(world.closed[2])) == (0o755, 0o700)
+    world.submit(world.hosts[1], api.LockRequest(1, "www", (TreePath(b"closed/sub/key"),)))
+    world.run(SECOND)
+    remove_and_open(world, "delete")
+    world.run(3 * SECOND)
+    world.away(0)
+    world.submit(world.hosts[1], api.UnlockRequest(2, 1))
+    world.run(10 * SECOND)
+    assert mode(world.closed[2]) == 0o700
     world.kill(world.hosts[2])
-    world.start(world.hosts[2])
+    world.start(world.hosts[0], world.hosts[2])
     world.converge()
     assert mode(world.closed[2]) == 0o755
+
+
+def test_a_file_that_is_open_for_writing_does_not_keep_the_directory_closed(world: WatchedWorld) -> None:
+    world.hidden.clear()
+    with (world.closed[2] / "sub/key").open("a"):
+        remove_and_open(world, "delete")
+        assert world.run(5 * SECOND, lambda: mode(world.closed[2]) == 0o755)
+        assert mode(world.closed[2] / "sub/key") == 0o644
 
 
 @pytest.mark.sampled
@@ -128,6 +139,7 @@ def test_many_entries_on_a_lossy_segment(world: WatchedWorld, seed: int) -> None
 
 @pytest.mark.deep
 def test_two_nodes_delete_the_file_and_the_editor_goes_on(world: WatchedWorld) -> None:
+    world.hidden.clear()
     world.away(0, 1)
     (world.closed[2] / "sub/key").unlink()
     world.scan(2)
@@ -205,14 +217,13 @@ def test_the_former_owner_gets_nothing_new_while_a_file_cannot_go(world: Watched
     os.chown(world.closed[0], FORMER_OWNER, 0)
     world.scan(0)
     assert world.run(5 * SECOND, lambda: world.closed[2].stat().st_uid == FORMER_OWNER)
+    world.hidden = {FORMER_OWNER: b"public"}
     with (world.closed[2] / "sub/key").open("a"):
         (world.closed[0] / "sub/key").unlink()
         os.chown(world.closed[0], USER, 0)
         write(world.closed[0] / "new", b"public")
-        world.hidden[FORMER_OWNER] = b"public"
         world.scan(0)
-        world.run(5 * SECOND)
-    assert (world.closed[1] / "new").exists() and not (world.closed[2] / "new").exists()
+        assert world.run(10 * SECOND, lambda: all((closed / "new").exists() for closed in world.closed))
 
 
 @pytest.mark.system
@@ -238,7 +249,7 @@ def test_two_nodes_let_in_different_users_and_write(world: WatchedWorld, winners
 def test_a_concurrent_edit(world: WatchedWorld, how: str, edit: str, when: str) -> None:
     if when != "at once":
         world.away(1)
-    write(world.closed[1] / "sub/key", SECRET + b" 2", 1000 if edit == "older" else 4_000_000_000)
+    write(world.closed[1] / "sub/key", b"edited", 1000 if edit == "older" else 4_000_000_000)
     if when == "merged first":  # the node of the edit hears of the removal from a node that hasn't the opening
         REMOVALS[how](world.closed[0])
         world.scan(0)
@@ -258,7 +269,8 @@ def test_a_concurrent_edit(world: WatchedWorld, how: str, edit: str, when: str) 
         world.touch(world.hosts[1], ROOT)
         world.scan(0)
     world.converge()
-    assert SECRET + b" 2" in world.contents() and mode(world.closed[2]) == 0o755
+    (edited,) = (file for file in world.closed[2].glob("sub/key*") if file.read_bytes() == b"edited")
+    assert (mode(world.closed[2]), mode(edited)) == (0o755, 0o600 if how == "chmod" else 0o644)
     for number in range(3):
         world.scan(number)
     world.run(SECOND)
@@ -290,20 +302,6 @@ def test_a_new_file_on_another_node_does_not_undo_a_chmod(world: WatchedWorld, w
         world.scan(0)
         world.converge()
         assert {mode(one) for one in world.closed} == {after} and (world.closed[2] / f"upload {number}").exists()
-
-
-def test_a_survivor_is_opened_by_chmod(world: WatchedWorld) -> None:
-    world.away(1)
-    write(world.closed[1] / "sub/key", SECRET + b" 2")
-    remove_and_open(world, "delete")
-    world.start(world.hosts[1])
-    world.converge()
-    assert mode(world.closed[2] / "sub/key") == 0o600
-    world.hidden.clear()
-    (world.closed[1] / "sub/key").chmod(0o644)
-    world.scan(1)
-    world.converge()
-    assert mode(world.closed[2] / "sub/key") == 0o644
 
 
 def test_a_survivor_in_a_directory_that_stays_closed_keeps_its_mode(world: WatchedWorld) -> None:
@@ -366,8 +364,7 @@ def test_a_busy_file_does_not_keep_the_directory_closed(world: WatchedWorld, wri
 
 @pytest.mark.system
 @pytest.mark.root
-def test_a_busy_file_that_was_once_restricted_does_not_keep_the_directory_closed(world: WatchedWorld) -> None:
-    """Its writer lacks the mark that the restriction has left in the others' vectors."""
+def test_a_busy_file_holds_up_no_new_owner(world: WatchedWorld) -> None:
     world.hidden.clear()
     closed = world.closed[0]
 
@@ -384,7 +381,7 @@ def test_a_busy_file_that_was_once_restricted_does_not_keep_the_directory_closed
     for owner in (FORMER_OWNER, USER):
         os.chown(closed, owner, 0)
         log_until_others_follow()
-    assert any(note.event == "files_restricted" for note in world.hosts[1].notes)
+    assert not any(note.event == "files_restricted" for note in world.hosts[1].notes)
     closed.chmod(0o755)
     log_until_others_follow()
     world.converge()
@@ -394,20 +391,23 @@ def test_a_busy_file_that_was_once_restricted_does_not_keep_the_directory_closed
 @pytest.mark.system
 @pytest.mark.root
 @pytest.mark.parametrize("locked", [b"closed/sub/key", b"closed/page"])
-def test_a_new_owner_never_sees_his_own_file_whose_deletion_is_late(world, locked):
+@pytest.mark.parametrize("has_link", [False, True], ids=["no link", "link"])
+def test_a_new_owner_never_sees_his_own_file_whose_deletion_is_late(world, locked, has_link):
     closed = world.closed[0]
     os.chown(closed, FORMER_OWNER, 0)
     os.chown(closed / "sub/key", USER, 0)
     world.scan(0)
     world.converge()
-    world.hidden[FORMER_OWNER] = b"public"
     world.submit(world.hosts[2], api.LockRequest(1, "www", (TreePath(locked),)))
     world.run(SECOND)
     (closed / "page").unlink()
     (closed / "sub/key").unlink()
     os.chown(closed, USER, 0)
     write(closed / "new", b"public")
-    (closed / "link").symlink_to("new")
+    if has_link:  # the deletions follow it, and it follows the new file
+        (closed / "link").symlink_to("new")
+    else:
+        world.hidden[FORMER_OWNER] = b"public"
     world.scan(0)
     world.run(25 * SECOND)
     world.submit(world.hosts[2], api.UnlockRequest(2, 1))
@@ -433,3 +433,75 @@ def test_a_new_owner_never_sees_the_former_content_of_his_own_file(world, bits):
     world.scan(0)
     world.converge()
     assert {((one / "sub/key").stat().st_uid, mode(one / "sub/key")) for one in world.closed} == {(USER, bits)}
+
+
+@pytest.mark.sampled
+@pytest.mark.root
+@pytest.mark.parametrize(
+    "pointers", [(), ("link",), ("rename",), ("rename onto",), ("link", "rename", "rename onto")], ids=str
+)
+@pytest.mark.parametrize("scans", ["one", "each"])
+@pytest.mark.parametrize("is_away", [False, True], ids=["online", "away"])
+def test_a_chown_with_new_files_renames_and_links(world, pointers, scans, is_away):
+    closed = world.closed[0]
+    os.chown(closed, FORMER_OWNER, 0)
+    world.scan(0)
+    world.converge()
+    if is_away:
+        world.away(2)
+    if not pointers:
+        world.hidden[FORMER_OWNER] = b"public"
+    steps = {
+        "delete": (closed / "sub/key").unlink,
+        "chown": lambda: os.chown(closed, USER, 0),
+        "write": lambda: [write(closed / name, b"public " + name.encode()) for name in ("new", "sub/new", "saved")],
+        "link": lambda: (closed / "current").symlink_to("new"),
+        "rename": lambda: (closed / "sub").rename(closed / "moved"),
+        "rename onto": lambda: (closed / "saved").rename(closed / "page"),
+    }
+    for name in ("delete", "chown", "write", *pointers):
+        steps[name]()
+        if scans == "each":
+            world.scan(0)
+    expected = world.disks[0].tree()
+    world.scan(0)
+    world.converge(20)
+    if is_away:
+        world.start(world.hosts[2])
+        world.converge(20)
+    assert world.disks[2].tree() == expected and {one.stat().st_uid for one in world.closed} == {USER}
+
+
+@pytest.mark.sampled
+@pytest.mark.root
+@pytest.mark.parametrize(
+    ("first", "second", "outcomes"),
+    [
+        ((0o750, 0, 0), (0o705, 0, 0), {(0o755, 0, 0)}),
+        ((0o700, USER, 0), (0o750, 0, 0), {(0o750, USER, 0)}),
+        ((0o700, USER, 0), (0o750, 0, USER), {(0o750, USER, USER)}),
+        ((0o700, USER, 0), (0o700, FORMER_OWNER, 0), {(0o700, USER, 0), (0o700, FORMER_OWNER, 0)}),
+        ((0o750, 0, USER), (0o750, 0, FORMER_OWNER), {(0o750, 0, USER), (0o750, 0, FORMER_OWNER)}),
+    ],
+    ids=["two chmods", "chown and chmod", "chown and chgrp", "two chowns", "two chgrps"],
+)
+@pytest.mark.parametrize("when", ["at once", "partitioned"])
+def test_two_hosts_change_the_rights_of_one_directory(world, first, second, outcomes, when):
+    world.hidden.clear()
+    if when == "partitioned":
+        world.segment.partition([world.hosts[0].port])
+    for number, (bits, uid, gid) in enumerate((first, second)):
+        closed = world.closed[number]
+        (closed / ("sub/key", "page")[number]).unlink()
+        os.chown(closed, uid, gid)
+        closed.chmod(bits)
+        write(closed / f"new {number}", b"%d" % number)
+        (closed / f"link {number}").symlink_to(f"new {number}")
+        world.touch(world.hosts[number], ROOT)
+    if when == "partitioned":
+        world.run(10 * SECOND)
+        world.segment.heal()
+    world.converge(30)
+    (outcome,) = {(mode(one), one.stat().st_uid, one.stat().st_gid) for one in world.closed}
+    assert outcome in outcomes and world.contents() == {b"0", b"1"}
+    assert {mode(file) for file in world.closed[2].glob("new *")} == {0o644}

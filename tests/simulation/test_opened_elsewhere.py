@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import stat
 import subprocess
 from contextlib import closing
 from dataclasses import replace
@@ -30,22 +29,21 @@ OPENER, BEHIND, THIRD = range(3)
 
 def spread_a_secret(world, directory):
     """All but the third node get a secret, and the node that is behind goes away. Returns the opener's file."""
-    secret = world.closed[OPENER] / ("inner/key 2" if directory == "new" else "key 2")
-    if directory == "open before":
+    secret = world.closed[OPENER] / "key 2"
+    if directory in ("open before", "deleted before"):
         write(secret, b"old")
         secret.parent.chmod(0o755)
         world.hidden.clear()
         world.scan(OPENER)
         world.converge()
         secret.parent.chmod(0o700)
+    if directory == "deleted before":
+        secret.unlink()
+        world.scan(OPENER)
+        world.converge()
     world.away(THIRD)
-    if directory == "new":
-        secret.parent.mkdir(0o700)
     write(secret, b"2" + SECRET)
     world.hidden = {USER: b"2" + SECRET}
-    if directory == "new":
-        world.scan(OPENER)
-        world.closed[OPENER].chmod(0o755)
     world.scan(OPENER)
     world.converge()
     world.away(BEHIND)
@@ -79,32 +77,44 @@ def missed(monkeypatch):
     return names
 
 
+@pytest.mark.sampled
+@pytest.mark.parametrize("directory", ["known", "deleted before"])
+def test_a_host_that_was_behind_relays_an_opening_only_with_the_tombstone(world, missed, directory):
+    secret = spread_a_secret(world, directory)
+    remove(secret, "delete")
+    world.scan(OPENER)
+    missed.add(b"key 2")
+    world.start(world.hosts[THIRD])
+    world.run(10 * SECOND)
+    assert mode(world.closed[THIRD]) == 0o700
+    missed.clear()
+    assert world.run(60 * SECOND, lambda: mode(world.closed[THIRD]) == 0o755)
+    world.away(OPENER)
+    world.start(world.hosts[BEHIND])
+    world.converge()
+    assert mode(world.closed[BEHIND]) == 0o755 and not (world.closed[BEHIND] / "key 2").exists()
+
+
 @pytest.mark.sampled(system=0)
 @pytest.mark.parametrize("how", ["delete", "overwrite", "chmod"])
-@pytest.mark.parametrize("directory", ["known", "new", "open before"])
-@pytest.mark.parametrize("opener", ["online", "away"])
-def test_a_node_that_is_behind_meets_one_that_has_only_the_opening(world, missed, how, directory, opener):
+@pytest.mark.parametrize("directory", ["known", "open before"])
+def test_a_removal_that_is_late_ends_the_old_version_that_a_host_has_relayed(world, missed, how, directory):
     secret = spread_a_secret(world, directory)
+    world.hidden.clear()
     remove(secret, how)
     world.scan(OPENER)
     missed.add(b"key 2")
     world.start(world.hosts[THIRD])
-    opened = world.disks[THIRD].root / secret.parent.relative_to(world.disks[OPENER].root)
-    assert world.run(30 * SECOND, lambda: opened.exists() and mode(opened) == 0o755)
-    world.run(5 * SECOND)
-    if opener == "away":
-        world.away(OPENER)
-        missed.clear()
-    world.start(world.hosts[BEHIND])
-    world.run(20 * SECOND)
-    if opener == "away":
-        assert world.in_sync() and mode(opened / "key 2") == 0o600
-        world.start(world.hosts[OPENER])
+    world.run(10 * SECOND)
+    world.away(OPENER)
     missed.clear()
+    world.start(world.hosts[BEHIND])
     world.converge()
-    assert (opened / "key 2").exists() == (how != "delete")
-    assert how != "overwrite" or ((opened / "key 2").read_bytes(), mode(opened / "key 2")) == (b"public", 0o644)
-    assert not list(opened.glob("*conflict*"))
+    world.start(world.hosts[OPENER])
+    world.converge()
+    expected = {"delete": [], "overwrite": [(b"public", 0o644)], "chmod": [(b"2" + SECRET, 0o600)]}[how]
+    assert [(file.read_bytes(), mode(file)) for file in world.closed[THIRD].glob("key 2*")] == expected
+    assert {mode(closed) for closed in world.closed} == {0o755}
 
 
 @pytest.mark.system
@@ -124,43 +134,6 @@ def test_the_file_arrives_while_the_opening_waits(world, missed):
     missed.clear()
     world.converge()
     assert mode(world.closed[THIRD]) == 0o755 and world.contents() == {SECRET}
-
-
-@pytest.mark.system
-def test_a_possible_opener_that_is_behind_too_confirms_no_file(world):
-    writer, third, path = world.add(), world.hosts[THIRD], TreePath(b"closed/sub/key 2")
-    writer.disk.root.chmod(0o755)
-    world.start(writer)
-    world.converge()
-    world.away(THIRD)
-    world.hidden = {USER: b"2" + SECRET}
-    write(secret := world.closed[OPENER] / "sub/key 2", b"2" + SECRET + world.rng.randbytes(1 << 20))
-    world.scan(OPENER)
-    world.converge()
-    world.away(BEHIND)
-    write(writer.disk.root / "closed/news", b"")  # gives the directory a version
-    world.scan(writer.number)
-    world.converge()
-    world.away(writer.number, OPENER)
-
-    world.start(third)
-    world.submit(third, api.LockRequest(1, "www", (path,)))
-    world.run(10 * SECOND)
-    world.start(world.hosts[OPENER])
-    for step in (secret.unlink, lambda: world.closed[OPENER].chmod(0o755)):
-        world.run(5 * SECOND)
-        step()
-        world.scan(OPENER)
-    assert world.run(30 * SECOND, lambda: mode(world.closed[THIRD]) == 0o755)
-    world.away(OPENER)
-    world.submit(third, api.UnlockRequest(2, 1))
-
-    third.slow, batches = SECOND, third.node.incoming_batches.batches
-    world.start(world.hosts[BEHIND])
-    assert world.run(30 * SECOND, lambda: any(path in one.relevant.paths for one in batches.values()))
-    world.start(writer)
-    world.converge()
-    assert mode(world.closed[THIRD] / "sub/key 2") == 0o600
 
 
 @pytest.mark.deep
@@ -298,8 +271,6 @@ def cross_opening_and_rights(world, monkeypatch, old, new, gid):
 @pytest.mark.root
 @pytest.mark.parametrize("old", [0o600, 0o640], ids=oct)
 def test_a_joining_host_that_relays_new_rights_does_not_wait_for_their_absent_writer(world, monkeypatch, old):
-    write(world.closed[BEHIND] / "news", b"")  # makes it a possible opener
-    world.scan(BEHIND)
     cross_opening_and_rights(world, monkeypatch, old, 0o644, 0)
     world.away(BEHIND)
     monkeypatch.undo()
@@ -308,7 +279,7 @@ def test_a_joining_host_that_relays_new_rights_does_not_wait_for_their_absent_wr
     world.start(world.hosts[BEHIND])
     assert world.run(30 * SECOND, lambda: mode(world.closed[BEHIND]) == 0o755)
     world.converge()
-    assert {mode(closed / "report") for closed in world.closed[BEHIND:]} == {0o600}
+    assert {mode(closed / "report") for closed in world.closed[BEHIND:]} == {0o644}
 
 
 @pytest.mark.system
@@ -331,7 +302,7 @@ def test_a_narrowing_that_a_rolled_back_host_relays_does_not_wait_for_its_absent
     world.away(BEHIND)
     copy_and_start(live, snapshot)
     world.run(10 * SECOND)
-    write(closed / "news", b"")  # makes it a possible opener
+    write(closed / "news", b"")
     world.scan(BEHIND)
     world.run(5 * SECOND)
     assert (world.closed[THIRD] / "news").exists() and mode(world.closed[THIRD] / "report") == 0o644
@@ -340,7 +311,7 @@ def test_a_narrowing_that_a_rolled_back_host_relays_does_not_wait_for_its_absent
     os.utime(closed, ns=(before.st_atime_ns, before.st_mtime_ns))
     monkeypatch.undo()
     copy_and_start(snapshot, live)
-    assert world.run(10 * SECOND, lambda: mode(world.closed[THIRD] / "report") == 0o600)
+    assert world.run(10 * SECOND, lambda: mode(world.closed[THIRD] / "report") == 0o640)
 
 
 def rights(file):
@@ -367,6 +338,10 @@ def test_a_file_that_the_opener_never_had_is_opened_with_the_directory(world, wh
     world.converge()
     assert {mode(one) for closed in world.closed for one in closed.glob("upload*")} == {0o644}
     assert {mode(one) for one in world.closed} == {0o755}
+
+
+def confinements(world):
+    return [note.fields for host in world.hosts for note in host.notes if note.event == "files_restricted"]
 
 
 def seed_a_host(world):
@@ -414,7 +389,7 @@ def test_a_stale_seed(world, how, owner, disk_s):
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("when", ["at once", "partitioned", "send-only"])
-def test_two_nodes_create_one_directory(world, when):
+def test_of_two_directories_that_nodes_create_the_closed_one_stands(world, when):
     world.hidden = {USER: b"2" + SECRET}
     world.closed[OPENER].chmod(0o755)
     world.scan(OPENER)
@@ -435,14 +410,13 @@ def test_two_nodes_create_one_directory(world, when):
         world.converge()
         world.start(world.hosts[OPENER])
     both = [closed / "both" for closed in world.closed[BEHIND:]]
-    assert world.run(60 * SECOND, lambda: all((one / "page").exists() and mode(one) == 0o755 for one in both))
+    assert world.run(60 * SECOND, lambda: all((one / "page").exists() for one in both))
     world.run(5 * SECOND)
-    assert {(mode(one / "key"), mode(one / "page")) for one in both} == {(0o600, 0o644)}
-    warnings = [note.fields for host in world.hosts for note in host.notes if note.event == "files_restricted"]
-    assert {"tree": "www", "count": 1, "path": "closed/both/key"} in warnings
+    assert {(mode(one), mode(one / "key"), mode(one / "page")) for one in both} == {(0o700, 0o644, 0o644)}
+    assert not confinements(world)
 
 
-def test_a_chmod_loses_to_changes_that_opened_nothing(world):
+def test_a_closing_beats_concurrent_grants(world):
     world.hidden = {USER: b"2" + SECRET}
     world.closed[OPENER].chmod(0o755)
     world.scan(OPENER)
@@ -455,7 +429,7 @@ def test_a_chmod_loses_to_changes_that_opened_nothing(world):
         world.scan(OPENER)
     world.start(world.hosts[BEHIND])
     world.converge()
-    assert {(mode(one), mode(one / "own"), mode(one / "page")) for one in world.closed} == {(0o2775, 0o600, 0o644)}
+    assert {(mode(one), mode(one / "own"), mode(one / "page")) for one in world.closed} == {(0o700, 0o644, 0o644)}
 
 
 @pytest.mark.system
@@ -476,7 +450,7 @@ def test_an_opening_does_not_cover_a_closing_that_it_has_not_seen(world, directo
     world.scan(OPENER)
     world.start(world.hosts[BEHIND])
     world.converge()
-    assert {(mode(one), mode(one / "own")) for one in both} == {(0o755, 0o600)}
+    assert {(mode(one), mode(one / "own")) for one in both} == {(0o700, 0o644)}
 
 
 @pytest.mark.system
@@ -600,7 +574,7 @@ def test_an_opening_that_waits_for_another_host_s_opening_below_it(world, opener
     world.away(2)
     world.start(world.hosts[0])
     world.converge(90)
-    assert [mode(world.closed[1] / path) for path in (".", "sub", "sub/key")] == [0o721, 0o755, 0o600]
+    assert [mode(world.closed[1] / path) for path in (".", "sub", "sub/key")] == [0o721, 0o755, 0o644]
 
 
 def closed_with_a_link(world):
@@ -669,42 +643,14 @@ def test_an_opening_gets_its_link_although_the_target_has_failed_before(world, m
     assert (mode(world.closed[BEHIND]), (world.closed[BEHIND] / "current").read_bytes()) == (0o705, b"text")
 
 
-@pytest.mark.parametrize("kind", [stat.S_IFIFO, stat.S_IFCHR], ids=["fifo", "device"])
-@pytest.mark.parametrize("takers", [(0, 1, 2), (1,)], ids=["all take it", "no other takes it"])
-def test_a_special_file_is_restricted_if_its_directory_loses_a_conflict(tmp_path, monkeypatch, kind, takers):
-    options = iter(TreeOptions(devices=number in takers, privileged=True) for number in range(3))
-    monkeypatch.setattr(realdisk, "TreeOptions", options.__next__)
-    with closing(WatchedWorld(tmp_path)) as world:
-        directories = [disk.root / "made twice" for disk in world.disks]
-        world.away(0, 2)
-        directories[1].mkdir(0o700)
-        os.mknod(directories[1] / "special", kind | 0o644, os.makedev(1, 3))
-        inode = (directories[1] / "special").stat().st_ino
-        world.scan(1)
-        directories[0].mkdir(0o755)
-        os.utime(directories[0], (4_000_000_000, 4_000_000_000))
-
-        def is_opened():
-            shown = [one for one in directories if (one / "special").exists() and mode(one) & mode(one / "special") & 4]
-            assert not shown
-            return all(one.exists() and mode(one) == 0o755 for one in directories)
-
-        world.observer = lambda *_: is_opened()
-        world.start(world.hosts[0], world.hosts[2])
-        assert world.run(120 * SECOND, is_opened)
-        world.run(5 * SECOND)
-        assert [mode(directories[number] / "special") for number in takers] == [0o600] * len(takers)
-        assert (directories[1] / "special").stat().st_ino == inode
-
-
-@pytest.mark.parametrize("fifo", [0o644, 0o600])
-def test_a_fifo_that_the_relaying_host_cannot_take_is_not_shown(tmp_path, monkeypatch, fifo):
+def test_a_fifo_that_no_other_host_takes_holds_up_no_opening(tmp_path, monkeypatch):
     options = iter(TreeOptions(devices=number == BEHIND) for number in range(3))
     monkeypatch.setattr(realdisk, "TreeOptions", options.__next__)
     with closing(WatchedWorld(tmp_path)) as world:
         world.hidden.clear()
         world.away(OPENER, THIRD)
-        os.mkfifo(world.closed[BEHIND] / "fifo", fifo)
+        os.mkfifo(world.closed[BEHIND] / "fifo")
+        (world.closed[BEHIND] / "fifo").chmod(0o644)
         world.scan(BEHIND)
         world.away(BEHIND)
         world.start(world.hosts[OPENER], world.hosts[THIRD])
@@ -713,27 +659,5 @@ def test_a_fifo_that_the_relaying_host_cannot_take_is_not_shown(tmp_path, monkey
         assert world.run(10 * SECOND, lambda: mode(world.closed[THIRD]) == 0o755)
         world.away(OPENER)
         world.start(world.hosts[BEHIND])
-        world.run(90 * SECOND)
-        assert (mode(world.closed[BEHIND]), mode(world.closed[BEHIND] / "fifo")) == (0o755, 0o600)
-
-
-def test_a_file_that_is_scanned_between_the_check_and_the_commit_of_a_lost_conflict(world):
-    public, private = (disk.root / "made twice" for disk in world.disks[:2])
-    world.away(0, 2)
-    private.mkdir(0o700)
-    write(private / "both", b"equal", 1000)
-    world.scan(1)
-    world.run(SECOND)
-    public.mkdir(0o755)
-    write(public / "both", b"equal", 1000)
-    write(public / "slow", os.urandom(1 << 20))
-    os.utime(public, (4_000_000_000, 4_000_000_000))
-    world.start(world.hosts[0])
-    gate = world.hosts[1].node.incoming_batches.commits.opening_gate
-    assert world.run(10 * SECOND, lambda: any(check.lost and check.is_listed for check in gate._checks))  # noqa: SLF001
-    (check,) = gate._checks  # noqa: SLF001
-    write(private / "late", b"late")
-    world.report(world.hosts[1], world.disks[1].scan(None))
-    assert world.run(SECOND, lambda: b"made twice/late" in check.unheard()) and mode(private) == 0o700
-    world.converge()
-    assert mode(private) == 0o755 and mode(private / "late") == 0o600
+        assert world.run(30 * SECOND, lambda: mode(world.closed[BEHIND]) == 0o755)
+        assert mode(world.closed[BEHIND] / "fifo") == 0o644

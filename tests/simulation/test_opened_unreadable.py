@@ -1,10 +1,9 @@
-"""No node shows the last version of what its host can't read when it opens the directory above. Real stores."""
+"""A file that its host can't read holds up no opening, and keeps its rights. Real stores."""
 
 from __future__ import annotations
 
 import errno
 import os
-from dataclasses import replace
 
 import pytest
 
@@ -41,7 +40,8 @@ def modes(world, name):
 @pytest.mark.sampled
 @pytest.mark.parametrize("how", ["overwrite", "chmod"])
 @pytest.mark.parametrize("when", ["one scan", "two scans", "restart"])
-def test_an_unreadable_file_is_restricted_until_it_is_read(world, broken, how, when):
+def test_an_unreadable_file_is_opened_in_its_last_version(world, broken, how, when):
+    world.hidden.clear()
     key = world.closed[0] / "sub/key"
     data, bits = (b"public", 0o644) if how == "overwrite" else (SECRET, 0o600)
     if when == "restart":
@@ -52,29 +52,21 @@ def test_an_unreadable_file_is_restricted_until_it_is_read(world, broken, how, w
     if when == "two scans":
         world.scan(0)
         world.run(SECOND)
-        assert modes(world, "sub/key") == [bits, 0o644, 0o644]
     world.closed[0].chmod(0o755)
     if when == "restart":
         world.start(world.hosts[0])
     else:
         world.scan(0)
     world.run(10 * SECOND)
-    write(world.closed[1] / "sub/new", b"new")
-    world.scan(1)
-    world.run(10 * SECOND)
-    assert modes(world, ".") == [0o755] * 3
-    assert modes(world, "sub/key") == [bits, 0o600, 0o600]
-    assert modes(world, "page") == modes(world, "sub/new") == [0o644] * 3
+    assert modes(world, ".") == [0o755] * 3 and modes(world, "sub/key") == [bits, 0o644, 0o644]
     assert world.disks[0].store.unreadable == {TreePath(b"closed/sub/key"): os.strerror(errno.EIO)}
-    assert any(note.event == "files_restricted" for note in world.hosts[1].notes)
     broken.clear()
     world.converge()
-    assert modes(world, "sub/key") == [bits] * 3
-    assert world.contents() == {data, b"page", b"new"}
+    assert modes(world, "sub/key") == [bits] * 3 and world.contents() == {data, b"page"}
 
 
 @pytest.mark.system
-def test_a_restriction_does_not_undo_a_concurrent_deletion(world, broken):
+def test_an_unreadable_file_does_not_undo_a_concurrent_deletion(world, broken):
     world.hidden.clear()
     key = world.closed[0] / "sub/key"
     world.away(0)
@@ -91,24 +83,7 @@ def test_a_restriction_does_not_undo_a_concurrent_deletion(world, broken):
     world.converge()
 
 
-def restrict_the_unchanged_key(world, broken):
-    world.hidden.clear()
-    key = world.closed[0] / "sub/key"
-    broken.add(key)
-    key.chmod(0o644)
-    world.closed[0].chmod(0o755)
-    world.scan(0)
-    assert world.run(10 * SECOND, lambda: modes(world, "sub/key") == [0o644, 0o600, 0o600])
-
-
-def test_an_unchanged_file_gets_its_mode_back(world, broken):
-    restrict_the_unchanged_key(world, broken)
-    broken.clear()
-    world.converge()
-    assert modes(world, "sub/key") == [0o644] * 3
-
-
-def test_a_file_that_the_scan_of_the_opening_reads_is_not_restricted(world, broken):
+def test_a_file_that_the_scan_of_the_opening_reads_goes_before_it(world, broken):
     key = world.closed[0] / "sub/key"
     broken.add(key)
     write(key, b"public")
@@ -123,6 +98,7 @@ def test_a_file_that_the_scan_of_the_opening_reads_is_not_restricted(world, brok
 
 @pytest.mark.deep
 def test_a_host_that_lacks_the_content_gets_all_else(world, broken):
+    world.hidden.clear()
     world.away(2)
     late = world.closed[0] / "late"
     write(late, SECRET + b" 2")
@@ -153,6 +129,7 @@ def test_a_host_that_lacks_the_content_gets_all_else(world, broken):
 @pytest.mark.deep
 @pytest.mark.root
 def test_a_large_renamed_file_holds_up_no_new_owner(world, broken):
+    world.hidden.clear()
     key = world.closed[0] / "sub/key"
     write(key.with_name("saved"), SECRET + world.rng.randbytes(2 << 20))
     world.scan(0)
@@ -167,7 +144,7 @@ def test_a_large_renamed_file_holds_up_no_new_owner(world, broken):
     world.scan(0)
     world.run(10 * SECOND)
     assert [closed.stat().st_uid for closed in world.closed] == [USER] * 3
-    assert modes(world, "sub/key") == [0o644, 0o600, 0o600] and modes(world, "new") == [0o644] * 3
+    assert modes(world, "sub/key") == modes(world, "new") == [0o644] * 3
 
 
 @pytest.fixture
@@ -200,31 +177,16 @@ def without_attributes(monkeypatch):
 
 @pytest.mark.system
 @pytest.mark.parametrize("directory", [".", "sub"])
-def test_a_deletion_in_a_directory_that_cannot_be_listed_shows_no_file(world, unlistable, directory):
+def test_a_directory_that_cannot_be_listed_holds_up_no_opening(world, unlistable, directory):
+    world.hidden.clear()
     unlistable.add(world.closed[0] / directory)
-    (world.closed[0] / "sub/key").unlink()
     world.closed[0].chmod(0o755)
     world.scan(0)
     world.run(10 * SECOND)
     assert modes(world, ".") == [0o755] * 3
     unlistable.clear()
     world.converge()
-    assert modes(world, "page") == [0o644] * 3
-    assert modes(world, "sub/key") == [0o600] * 3  # nobody saw its deletion (decision 73)
-
-
-def test_the_files_of_a_directory_whose_closing_is_unsent_are_not_shown(world, without_attributes):
-    sub = world.closed[0] / "sub"
-    without_attributes.add(sub)
-    sub.chmod(0o700)
-    world.closed[0].chmod(0o755)
-    world.scan(0)
-    world.run(30 * SECOND)
-    assert modes(world, ".") == [0o755] * 3
-    assert modes(world, "sub/key") == [0o644, 0o600, 0o600]
-    without_attributes.clear()
-    world.converge()
-    assert modes(world, "sub") == [0o700] * 3 and modes(world, "sub/key") == [0o644] * 3
+    assert modes(world, "page") == modes(world, "sub/key") == [0o644] * 3
 
 
 @pytest.mark.sampled
@@ -247,89 +209,3 @@ def test_a_new_file_waits_for_the_closing_of_its_directory(world, without_attrib
     without_attributes.clear()
     world.converge()
     assert modes(world, "sub") == [bits] * 3 and data in world.contents()
-
-
-@pytest.mark.sampled
-@pytest.mark.parametrize("restart", [False, True], ids=["running", "restarted"])
-@pytest.mark.parametrize("change", ["delete", "edit"])
-def test_the_end_of_a_restriction_is_no_write(world, broken, change, restart):
-    restrict_the_unchanged_key(world, broken)
-    world.segment.partition([world.hosts[0].port])
-    if change == "delete":
-        (world.closed[1] / "sub/key").unlink()
-    else:
-        write(world.closed[1] / "sub/key", b"edited")
-    world.scan(1)
-    broken.clear()
-    if restart:
-        world.kill(world.hosts[0])
-        world.start(world.hosts[0])
-    world.scan(0)
-    world.run(10 * SECOND)
-    world.segment.heal()
-    world.converge()
-    assert world.contents() == ({b"page"} if change == "delete" else {b"page", b"edited"})
-
-
-def close_sub_and_cut_off_the_first_host(world):
-    (world.closed[0] / "sub").chmod(0o700)
-    world.scan(0)
-    world.converge()
-    world.segment.partition([world.hosts[0].port])
-
-
-def restrict_and_lift(world, broken, number):
-    """A host opens `closed` while it can't read the key. `sub` stays closed, so nobody can read the key there."""
-    key = world.closed[number] / "sub/key"
-    broken.add(key)
-    key.chmod(0o644)
-    world.closed[number].chmod(0o755)
-    world.scan(number)
-    world.run(2 * SECOND)
-    broken.clear()
-    world.scan(number)
-    world.run(2 * SECOND)
-
-
-def test_a_lift_ends_no_restriction_of_a_survivor(world, broken):
-    (world.closed[0] / "sub").chmod(0o700)
-    world.scan(0)
-    world.converge()
-    world.away(1)
-    write(world.closed[0] / "sub/key", SECRET + b" edited")
-    world.scan(0)
-    world.converge()
-    world.segment.partition([world.hosts[0].port])
-    (world.closed[1] / "sub/key").unlink()
-    (world.closed[1] / "sub").chmod(0o755)
-    world.closed[1].chmod(0o755)
-    world.start(world.hosts[1])
-    world.run(40 * SECOND)
-    assert modes(world, "sub/key") == [0o644, 0o600, 0o600]
-    restrict_and_lift(world, broken, 0)
-    world.hosts[1].slow = world.hosts[2].slow = SECOND
-    world.segment.heal()
-    world.converge()
-    assert modes(world, "sub/key") == [0o600] * 3
-
-
-@pytest.mark.system
-@pytest.mark.parametrize("direction", ["both", "send"])
-def test_a_lift_ends_no_restriction_of_another_host_that_can_t_read_the_file(world, broken, direction):
-    close_sub_and_cut_off_the_first_host(world)
-    restrict_and_lift(world, broken, 1)
-    world.kill(world.hosts[0])
-    setup = world.disks[0].setup
-    world.disks[0].setup = lambda: replace(setup(), direction=direction)
-    key = world.closed[0] / "sub/key"
-    broken.add(key)
-    key.write_bytes(b"public")
-    key.parent.chmod(0o755)
-    world.closed[0].chmod(0o755)
-    world.start(world.hosts[0])
-    world.run(10 * SECOND)
-    world.hosts[0].slow = 4 * SECOND
-    world.segment.heal()
-    world.run(40 * SECOND)
-    broken.clear()
-    assert world.run(120 * SECOND, lambda: modes(world, "sub") == [0o755] * 3 and b"public" in world.contents())

@@ -13,7 +13,6 @@ import pytest
 
 from l2sync.modtree import ROOT
 from l2sync.node.api import JoinMark
-from l2sync.node.batches import entry_filter
 from l2sync.store import TreeOptions
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host
@@ -94,7 +93,7 @@ def test_two_first_hosts_with_the_same_files_in_other_groups(world: SiteWorld) -
 
 @pytest.mark.deep
 @pytest.mark.slow
-def test_a_long_change_of_the_group_on_one_host_restricts_nothing(world: SiteWorld) -> None:
+def test_a_long_change_of_the_group_on_one_host_narrows_nothing(world: SiteWorld) -> None:
     files = {f"f{number}": b"old" for number in range(1200)}
     world.start(origin := world.add_site(files, WEB))
     world.converge()
@@ -110,25 +109,16 @@ def test_a_long_change_of_the_group_on_one_host_restricts_nothing(world: SiteWor
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("padding", [0, 40])
-def test_a_send_only_host_gets_in_sync_after_refusing_a_restricted_file(
-    world: SiteWorld, monkeypatch: pytest.MonkeyPatch, padding: int
-) -> None:
-    """The number of files decides which node finds the difference, and so whether it is asked for or offered."""
-    files = LIVE | {f"f{number}": b"" for number in range(padding)}
-    origin = world.add_site(files, WEB)
+def test_a_send_only_host_changes_the_group_and_replaces_a_file(world: SiteWorld) -> None:
+    origin = world.add_site(LIVE, WEB)
     setup = origin.disk.setup
     origin.disk.setup = lambda: replace(setup(), direction="send")
     world.start(origin)
     world.converge()
-    world.start(other := world.add_site({}, WEB, invited=True))
+    world.start(world.add_site({}, WEB, invited=True))
     world.converge()
-    world.deploy(origin, files := files | {"a": b"new"}, OTHER, 2000)
-    with monkeypatch.context() as patch:  # the directory waits for `b`, and the new `a` for the directory
-        news = entry_filter.is_news
-        patch.setattr(entry_filter, "is_news", lambda mine, entry: entry.path != b"site/b" and news(mine, entry))
-        world.touch(origin, ROOT)
-        assert world.run(30 * SECOND, lambda: any("not taken" in str(note.fields) for note in other.notes))
+    world.deploy(origin, files := LIVE | {"a": b"new"}, OTHER, 2000)
+    world.touch(origin, ROOT)
     world.converge()
     world.check(files, OTHER)
 
@@ -144,12 +134,12 @@ def test_a_file_that_a_joining_host_relays_from_its_closed_directory_keeps_its_r
 
 
 @pytest.mark.deep
-def test_a_batch_that_an_opening_has_overtaken_restricts_no_file_of_the_opener(world: SiteWorld) -> None:
+def test_a_batch_that_an_opening_has_overtaken_narrows_no_file_of_the_opener(world: SiteWorld) -> None:
     single_writer(world, 780589325)
 
 
 @pytest.mark.deep
-def test_a_chgrp_that_a_joining_host_relays_over_a_restricted_file_keeps_its_rights(world: SiteWorld) -> None:
+def test_a_chgrp_that_a_joining_host_relays_over_a_private_file_keeps_its_rights(world: SiteWorld) -> None:
     single_writer(world, 1048000022)
 
 

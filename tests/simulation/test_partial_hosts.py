@@ -187,7 +187,8 @@ def test_a_partial_host_does_not_vouch_for_files_after_a_lost_index() -> None:
     assert FILM not in contents(first)
 
 
-def test_a_partial_host_relays_no_opening_that_would_show_a_removed_file() -> None:
+@pytest.mark.parametrize("writer", ["online", "away"])
+def test_a_partial_host_relays_an_opening_only_while_its_writer_is_away(writer: str) -> None:
     world = world_of("", "media/", "")
     first, _, third = world.hosts
     world.touch(first, first.disk.chmod(b"site", 0o700))
@@ -196,27 +197,39 @@ def test_a_partial_host_relays_no_opening_that_would_show_a_removed_file() -> No
     world.delete(first, FILM)
     world.touch(first, first.disk.chmod(b"site", 0o750))
     at_rest(world)
-    world.kill(first)
+    if writer == "away":
+        world.kill(first)
+    first.slow = 2 * SECOND
     world.start(third)
-    world.run(30 * SECOND)
-    assert third.disk.files[b"site"].mode == 0o700
-    assert "web1 excludes" in third.node.status(world.now).trees[0].failing[0].reason
-    world.start(first)
+    assert world.run(60 * SECOND, lambda: third.disk.files[b"site"].mode == 0o750)
+    assert (FILM in contents(third)) == (writer == "away")
+    first.slow = 0
+    if writer == "away":
+        world.start(first)
     at_rest(world)
-    assert third.disk.files[b"site"].mode == 0o750 and FILM not in contents(third)
+    assert FILM not in contents(third) and third.disk.files[b"site/media"].mode == 0o755
 
 
 @pytest.mark.parametrize("pause", [0, SECOND], ids=["one scan", "two scans"])
-@pytest.mark.parametrize("remedy", [(0, 0o755), (1, 0o700)], ids=["opened", "closed"])
-def test_a_directory_in_place_of_a_private_one_shows_no_excluded_file(pause: int, remedy: tuple[int, int]) -> None:
+def test_a_directory_in_place_of_a_private_one_shows_no_excluded_file(pause: int) -> None:
     world = with_private_directory_replaced(pause)
-    whole, partial = world.hosts
-    assert whole.disk.files[b"site"].mode == 0o700 and b"old/index" in contents(whole)
-    assert "web1 excludes" in whole.node.status(world.now).trees[0].failing[0].reason
-    host, mode = world.hosts[remedy[0]], remedy[1]
-    world.touch(host, host.disk.chmod(b"site", mode))
     at_rest(world)
-    assert whole.disk.files[b"site"].mode == partial.disk.files[b"site"].mode == mode
+    whole = world.hosts[0]
+    assert [whole.disk.files[path].mode for path in (b"site", b"site/media", FILM)] == [0o755, 0o700, 0o644]
+    assert b"old/index" in contents(whole)
+
+
+@pytest.mark.parametrize("before", [0o700, 0o750], ids=oct)
+def test_what_a_partial_host_excludes_is_confined_when_it_opens_the_directory(before: int) -> None:
+    world = world_of("", "media/", "")
+    first, partial, third = world.hosts
+    world.touch(first, first.disk.chmod(b"site", before))
+    at_rest(world)
+    world.touch(partial, partial.disk.chmod(b"site", 0o755))
+    at_rest(world)
+    for files in (first.disk.files, third.disk.files):
+        modes = [files[path].mode for path in (b"site", b"site/index", b"site/media", FILM)]
+        assert modes == [0o755, 0o644, before, 0o644]
 
 
 def test_a_file_in_place_of_a_private_directory_shows_no_excluded_file() -> None:
@@ -326,7 +339,7 @@ def test_a_partial_host_names_an_agent_that_is_too_old() -> None:
 
 @pytest.mark.parametrize("pause", [0, SECOND], ids=["one scan", "two scans"])
 @pytest.mark.parametrize("way", ["pattern removed", "relayed by a new host"])
-def test_a_refused_opening_shows_no_excluded_file_later(pause: int, way: str) -> None:
+def test_a_partial_host_s_opening_shows_no_excluded_file_later(pause: int, way: str) -> None:
     world = with_private_directory_replaced(pause)
     whole, partial = world.hosts
     world.kill(stopped := partial if way == "pattern removed" else whole)
