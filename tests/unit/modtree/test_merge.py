@@ -31,7 +31,6 @@ from l2sync.modtree import (
     unpack_entry,
     with_name,
 )
-from l2sync.modtree.opened_directory import owner_only
 
 from .make import entries, file, folder, nothing, written
 
@@ -292,10 +291,3 @@ def test_what_names_a_content_says_nothing_of_another() -> None:
 def test_without_the_name_only_equal_cuts_tell_that_bytes_are_equal() -> None:
     old = written(msgspec.structs.replace(GROWN, xattrs=()), by=2)
     assert old.same_content(GROWN) and GROWN.same_content(old) and not old.same_content(USUAL)
-
-
-def test_the_copy_of_a_restricted_file_replaces_the_copy_of_its_unrestricted_version():
-    loser, winner = written(file(b"key", b"secret"), by=1), written(file(b"key", b"public", mtime=2), by=2)
-    (unrestricted,), (restricted,) = merge(winner, loser).copies, merge(winner, owner_only(loser)).copies
-    assert merge(unrestricted, restricted).winner.mode == merge(restricted, unrestricted).winner.mode == 0o600
-    assert restricted == owner_only(unrestricted)

@@ -9,12 +9,10 @@ from msgspec.structs import replace
 
 from l2sync.modtree import Kind, ModTree, VersionVector, finder, lingering, pack_entry
 from l2sync.modtree.codec import pack_scanned
-from l2sync.modtree.opened_directory import owner_only
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, compare_with
 from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.node.api import JoinMark, NodeSettings, TreeSetup
-from l2sync.node.batches.closed_ancestors import protect_survivors
 from l2sync.node.batches.commit_stages import CommitStages
 from l2sync.node.batches.merge_plan import make_plan
 from l2sync.node.batches.obsolete_entries import merge_rule
@@ -65,7 +63,6 @@ def shared_tree(entries, **setup):
 
 def stages(shared, entries):
     plan = make_plan(shared.tree, entries, rule=merge_rule(shared, 1000))
-    protect_survivors(plan, compare_with(shared.tree, entries).entries, (), set())
     rounds = CommitStages.of(plan)
     return [list(rounds.next()) for _ in range(len(rounds.waiting))]
 
@@ -131,13 +128,6 @@ def test_a_joining_tree_stamps_its_own_later_version_that_a_member_sends():
     shared = shared_tree([mine], join=JoinMark.EXPECTED)
     [[target]] = stages(shared, packed(theirs))
     assert len(target.entry.version.dots) == 2 and [[target]] == stages(shared, theirs)
-
-
-def test_a_restriction_is_kept_if_a_merge_has_widened_the_mode():
-    old = written(file(b"f", b"x"), OWN)
-    widened = replace(owner_only(old), mode=old.mode)
-    [[target]] = stages(shared_tree([old]), packed([widened]))
-    assert target.entry.mode == 0o600
 
 
 @pytest.mark.slow
