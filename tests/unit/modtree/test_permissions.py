@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from l2sync.modtree.access import Access
+from l2sync.modtree.acl import acl_entries
 from l2sync.modtree.permissions import confined, intersection, revokes, union
 from tests.rig.packed_acl import acl
 
-from .kernel_access import GROUPS, NAMED_USER, OWNING_GROUP, PEOPLE, USERS, granted, permissions
+from .kernel_access import GROUPS, NAMED_GROUP, NAMED_USER, OWNING_GROUP, PEOPLE, USERS, granted, permissions
 
 pytestmark = pytest.mark.slow
 many = settings(max_examples=200)
@@ -26,6 +27,10 @@ def table(access):
 
 @many
 @given(permissions(), permissions())
+@example(
+    Access(0o660, 0, 11, acl(0o660, (OWNING_GROUP, 4, 0), (NAMED_GROUP, 6, 12))),
+    Access(0o666, 0, 11, acl(0o666, (NAMED_USER, 4, 2), (OWNING_GROUP, 6, 0))),
+)
 def test_an_intersection_admits_nobody_whom_either_keeps_out(first, second):
     for who in PEOPLE:
         assert not granted(intersection(first, second), *who) & ~(granted(first, *who) & granted(second, *who))
@@ -127,19 +132,22 @@ def test_a_confined_file_keeps_its_owner_and_his_bits(file, directory):
 @many
 @given(owned, owned)
 def test_a_confined_file_admits_no_stranger_whom_the_directory_kept_out(file, directory):
-    """A stranger is in one group at most, and the file prefers neither him nor that group to others."""
+    """A stranger is in one group at most. The file doesn't name him, and treats that group as others."""
     result = confined(file, directory)
+    named = {file.uid, *(number for tag, _, number in acl_entries(file.acl) if tag == NAMED_USER)}
     for user, groups in PEOPLE:
-        is_stranger = len(groups) < 2 and granted(file, user, groups) == granted(file, user, ()) == file.mode & 7
-        if is_stranger and user != file.uid and not enters(directory, (user, groups)):
+        is_stranger = len(groups) < 2 and user not in named and granted(file, user, groups) == file.mode & 7
+        if is_stranger and not enters(directory, (user, groups)):
             assert not granted(result, user, groups)
 
 
 @many
 @given(st.sampled_from([0o644, 0o664, 0o666, 0o755]), st.sampled_from(GROUPS), owned)
 def test_whom_the_directory_admitted_still_reads_a_file_that_all_could_read(mode, gid, directory):
+    """Unless the directory admits others, and shuts out one of his two groups."""
     result = confined(Access(mode, 0, gid), directory)
-    assert all(granted(result, *who) & 4 for who in PEOPLE if enters(directory, who))
+    admitted = (who for who in PEOPLE if enters(directory, who) and (len(who[1]) < 2 or not directory.mode & SEARCH))
+    assert all(granted(result, *who) & 4 for who in admitted)
 
 
 def test_a_user_whom_the_directory_names_still_reads_by_the_file_s_group():
