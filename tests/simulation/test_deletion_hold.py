@@ -39,13 +39,13 @@ def test_what_is_edited_elsewhere_comes_back_with_the_edit_alone() -> None:
     a, b, c = world.hosts
     world.write(b, b"a/f0", b"edited")
     world.write(c, b"b/new/file", b"made")
-    world.touch(b, b.disk.chmod(b"b/f1", 0o600))
+    world.touch(b, b.disk.chmod(b"b/f1", 0o600))  # no edit, so the approval deletes it
     world.run(3 * SECOND)
     assert contents(a) == {b"a/f0": b"edited", b"b/new/file": b"made", b"b/f1": b"content 1"}
     assert state(world) == {"held"} and len(contents(b)) == FILES + 1
     assert decide(world, c, Verdict.APPROVE).ok
     settled(world)
-    assert contents(a) == contents(b) == {b"a/f0": b"edited", b"b/new/file": b"made", b"b/f1": b"content 1"}
+    assert contents(a) == contents(b) == {b"a/f0": b"edited", b"b/new/file": b"made"}
 
 
 @pytest.mark.system
