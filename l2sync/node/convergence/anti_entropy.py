@@ -20,7 +20,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerPinged
 from l2sync.frames import Ask, Digests, Piece, TreeState
 from l2sync.frames.ping_extensions import is_joining
-from l2sync.modtree import ROOT, InvalidPath, ModTree, TreePath, tree_path
+from l2sync.modtree import ROOT, InvalidPath, ModTree, TreePath, child_path, tree_path
 from l2sync.modtree import Piece as TreePiece
 from l2sync.node.api import BatchKey, ScanParts
 from l2sync.node.base.component import Component
@@ -274,7 +274,8 @@ class AntiEntropy(Component):
         if shared.scanned and not shared.found and shared.scan_parts is ScanParts.NONE:
             view = self._view(peer, shared)
             found = (view.differences(to_tree_piece(piece), listed=False) for piece in message.pieces)
-            self._send_pieces(shared, [place for one in found for place in one.deeper], peer, now)
+            pieces = [_without_unreadable(shared, view.piece(*place)) for one in found for place in one.deeper]
+            self._send(shared, pieces, peer, now)
 
     def go_on(self, shared: SharedTree, now: int) -> None:
         """Drop digests that have waited too long. Compare those whose batches have ended."""
@@ -362,9 +363,24 @@ class AntiEntropy(Component):
         self, shared: SharedTree, places: Sequence[tuple[TreePath, bytes]], peer: int | None, now: int
     ) -> None:
         view = self._view(peer, shared)
-        for at in range(0, len(places), _PIECES_PER_MESSAGE):
-            pieces = tuple(Piece(*view.piece(*place)) for place in places[at : at + _PIECES_PER_MESSAGE])
-            self.ctx.send_about(shared, Digests(pieces), now, peer)
+        self._send(shared, [view.piece(*place) for place in places], peer, now)
+
+    def _send(self, shared: SharedTree, pieces: Sequence[TreePiece], peer: int | None, now: int) -> None:
+        for at in range(0, len(pieces), _PIECES_PER_MESSAGE):
+            some = tuple(Piece(*piece) for piece in pieces[at : at + _PIECES_PER_MESSAGE])
+            self.ctx.send_about(shared, Digests(some), now, peer)
+
+
+def _without_unreadable(shared: SharedTree, piece: TreePiece) -> TreePiece:
+    """A piece with zeros for the files that can't be sent, so that no opening waits for them."""
+    if not shared.path_failures.unreadable:
+        return piece
+    names = []
+    for child, digest, subtree in piece.names:
+        entry = shared.tree.get(child_path(piece.path, child))
+        is_withheld = entry is not None and shared.path_failures.withholds(entry)
+        names.append((child, bytes(len(digest)) if is_withheld else digest, subtree))
+    return piece._replace(names=tuple(names))
 
 
 def _rank(peer: int, state: TreeState) -> tuple[bool, int]:
