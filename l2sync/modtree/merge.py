@@ -14,7 +14,7 @@ from .entry import MOVED, Entry, Kind, owner_xattrs
 from .generations import generation
 from .paths import MAX_NAME, TreePath, child_path, name, parent
 from .rights_merge import narrowed_copy, with_merged_rights
-from .rights_version import has_seen_content, rights, with_merge_mark
+from .rights_version import has_seen_content, is_changed_in_place, rights, with_merge_mark
 from .version import MOST_COUNT, MOST_DOTS, Order, VersionVector
 
 _RANK = {Kind.DIR: 4, Kind.FILE: 3, Kind.LINK: 2, Kind.TOMBSTONE: 0}
@@ -46,6 +46,12 @@ class Target(msgspec.Struct, frozen=True):
 def kept_directories(targets: Iterable[Target]) -> frozenset[TreePath]:
     """The directories of which these targets change only the attributes."""
     return frozenset(old.path for one in targets if (old := one.expected) and old.kind is one.entry.kind is Kind.DIR)
+
+
+def sets_only_rights(target: Target) -> bool:
+    """Whether a target repeats a change of rights on a directory, or on a file that has its content already."""
+    old, new = target.expected, target.entry
+    return old is not None and old.same_content(new) and is_changed_in_place(old, new)
 
 
 def precedence(entry: Entry) -> tuple[object, ...]:

@@ -19,6 +19,7 @@ from l2sync.modtree.packed_observations import PackedObservations
 from .batches import Batches, BatchKey
 from .commit.outcomes import CommitResult
 from .commit.read_chunks import read_chunks
+from .commit.rebase import rebased
 from .commit.unclosed_directories import UnclosedDirectories
 from .fs.tree_root import Beneath
 from .fs.usable_space import usable_space
@@ -553,7 +554,7 @@ class TreeStore:
         replaces = replaces or not all(map(is_deletion, filter(None, targets.expected)))
         with self._access.replacing() if replaces else self._access.trusted() as beneath:
             self._flag_closed_files(beneath)
-            local, refused = self.index.owners.targets(targets, self.index.entry)
+            local, refused = self.index.owners.targets(rebased(targets, self.index), self.index.entry)
             self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
             result = self._batches.commit(beneath, key, local, last, self.options.devices)
             flag_suspects(beneath, self.index, self._scans.seen, set(result.changed))

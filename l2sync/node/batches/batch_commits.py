@@ -10,7 +10,8 @@ from l2sync.base.wakeups import Wake
 from l2sync.frames import Done, Kind, Stage
 from l2sync.modtree import Entry, Order, Target, TreePath, as_written, directories_above
 from l2sync.modtree.codec import packed_dot
-from l2sync.modtree.merge import kept_directories, with_applied_rights
+from l2sync.modtree.merge import kept_directories, sets_only_rights, with_applied_rights
+from l2sync.modtree.opened_directory import FILES
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, compare_with
 from l2sync.modtree.rights_version import is_changed_in_place
@@ -21,7 +22,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 from .closed_ancestors import keep_closed, relied_on
 from .commit_queue import CommitQueue
-from .commit_stages import CommitStages, sets_only_rights
+from .commit_stages import CommitStages
 from .confinement import confine
 from .entry_filter import adopt_standing, without_held_paths
 from .group_commit import absorb, group_of
@@ -160,7 +161,7 @@ class BatchCommits:
 
     def _commit_round(self, batch: IncomingBatch) -> None:
         assert batch.rounds is not None
-        targets = batch.rounds.next(batch.shared.tree)
+        targets = batch.rounds.next()
         last = not batch.rounds.waiting
         wake = Wake.COMMITTED if last and batch.is_small else Wake.RESULT
         self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency, batch.relied_on))
@@ -195,7 +196,8 @@ class BatchCommits:
         if event.changed:
             left_out = set(event.changed).difference(event.failed)
             targets = [target for target in rounds.doing if target.entry.path in left_out] + rounds.take_stranded()
-            lacking = (target.entry for target in targets if not sets_only_rights(target))
+            files = {one.entry.path for one in targets if one.entry.kind in FILES and sets_only_rights(one)}
+            lacking = (target.entry for target in targets if target.entry.path not in files)
             batch.shared.caught_up.skip((entry.path for entry in lacking if not entry.deleted), now)
             # So that the origin's flush waits.
             batch.put_off.update((target.entry.path, CATCHING_UP) for target in targets)

@@ -10,12 +10,10 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import cache
 
-from l2sync.modtree import Kind, ModTree, Target, TreePath, ancestors
-from l2sync.modtree.merge import with_applied_rights
+from l2sync.modtree import Kind, Target, TreePath, ancestors
 from l2sync.modtree.opened_directory import opens, relies_on, shows, takes_away
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries, PackedTargets
-from l2sync.modtree.rights_version import is_changed_in_place
 from l2sync.node.api import Committed
 
 from .merge_plan import MergePlan
@@ -78,8 +76,8 @@ class CommitStages:
             rounds[height(path) if path in early else last].append(target)
         return cls(rounds, copies_of, plan.gave_way, closing)
 
-    def next(self, tree: ModTree | None = None) -> PackedTargets:
-        """The targets of the next stage, without those whose conflict copies are missing. ``tree``: see `_rebased`."""
+    def next(self) -> PackedTargets:
+        """The targets of the next stage, without those whose conflict copies are missing."""
         doing = list[Target]()
         for target in self.waiting.pop(0):
             path = target.entry.path
@@ -89,7 +87,7 @@ class CommitStages:
                 why = next(reasons, "something else is at its path")
                 self.failed[path] = f"its conflict copy cannot be made: {why}"
             else:
-                doing.append(_rebased(target, tree) if tree is not None and self.applied else target)
+                doing.append(target)
         self.doing = PackedTargets(doing, self.files, self.expected)
         return self.doing
 
@@ -116,19 +114,6 @@ class CommitStages:
         self.lacking.update(set(self.doing.paths()) - made)
         self.changed.update(event.changed)
         self.failed.update(event.failed)
-
-
-def sets_only_rights(target: Target) -> bool:
-    """Whether a target repeats a change of rights on a file, which has its content already."""
-    old, new = target.expected, target.entry
-    return old is not None and new.kind is Kind.FILE and old.same_content(new) and is_changed_in_place(old, new)
-
-
-def _rebased(target: Target, tree: ModTree) -> Target:
-    """A target that sets rights, for the version that a scan has made during an earlier stage, as of a busy log."""
-    mine = tree.get(target.entry.path) if sets_only_rights(target) else None
-    merged = None if mine is None or mine == target.expected else with_applied_rights(mine, target.entry)
-    return target if merged is None else Target(merged, mine)
 
 
 def _opened_last(targets: list[Target]) -> set[TreePath]:

@@ -417,3 +417,13 @@ def test_the_node_is_told_which_results_are_yet_to_come(is_gone):
         del bench.disk[b"large"]
     bench.run(10 * SECOND)
     assert b"link" in bench.node and not bench.events[-1].deferred
+
+
+def test_a_held_link_does_not_starve_while_commits_ask_for_scans():
+    bench = Bench()
+    bench.write(b"page")
+    bench.link(b"current")
+    for _ in range(5):
+        bench.scheduler.request([b"current"])
+        bench.act() if bench.running is None else bench.finish()
+    assert bench.order() == [b"page", b"current"]
