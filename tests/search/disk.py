@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from l2sync.store.fs.statx import birth_time
 
-from . import kernel
+from . import acls, kernel
 
 PRIVATE = ".l2sync"
 _STASHES = (f"{PRIVATE}/conflicts", f"{PRIVATE}/aside")
@@ -28,6 +28,12 @@ class State(NamedTuple):
     uid: int
     gid: int
     mtime_ns: int
+    acl: acls.Acl = ()
+    default_acl: acls.Acl = ()
+
+    @property
+    def rights(self) -> tuple[object, ...]:
+        return self.mode, self.uid, self.gid, self.acl, self.default_acl
 
     @property
     def size(self) -> int:
@@ -40,7 +46,9 @@ class State(NamedTuple):
 
     def __str__(self) -> str:
         time = f" @{self.mtime_ns / 1e9 % 1000:.4f}" if self.mtime_ns else ""
-        return f"{self.kind} {self.content}{' ' * bool(self.content)}{self.mode:o} {self.uid}:{self.gid}{time}"
+        lists = filter(None, (acls.text(self.acl), acls.text(self.default_acl, "d:")))
+        rights = " ".join((f"{self.mode:o} {self.uid}:{self.gid}", *lists))
+        return f"{self.kind} {self.content}{' ' * bool(self.content)}{rights}{time}"
 
 
 View = dict[str, State]
@@ -99,7 +107,7 @@ class Disk:
         self.stamped: set[str] = set()
         """The files of the last view that had a new ctime."""
         self.changed_while_staged: set[State] = set()
-        """What `chown -R` or `chmod -R` has made of files in the staging area."""
+        """What `chown -R`, `chmod -R` or `setfacl -R` has made of files in the staging area."""
         self._known: dict[tuple[int, int], State] = {}
 
     def note_change(self, place: Path) -> None:
@@ -153,14 +161,15 @@ class Disk:
 def _state(place: str, status: os.stat_result) -> State:
     rights = stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid
     if stat.S_ISDIR(status.st_mode):
-        return State("dir", "", *rights, 0)
+        return State("dir", "", *rights, 0, acls.read(place, acls.ACCESS), acls.read(place, acls.DEFAULT))
     if stat.S_ISLNK(status.st_mode):
         return State("link", os.readlink(place), *rights, status.st_mtime_ns)
+    acl = acls.read(place, acls.ACCESS)
     if stat.S_ISFIFO(status.st_mode):
-        return State("fifo", "", *rights, status.st_mtime_ns)
+        return State("fifo", "", *rights, status.st_mtime_ns, acl)
     data = Path(place).read_bytes()
     label = data[:8].partition(b" ")[0].decode("ascii", "replace")
-    return State("file", f"{label}/{len(data)}/{zlib.crc32(data):08x}", *rights, status.st_mtime_ns)
+    return State("file", f"{label}/{len(data)}/{zlib.crc32(data):08x}", *rights, status.st_mtime_ns, acl)
 
 
 def take_image(top: Path, path: str = "") -> Image:

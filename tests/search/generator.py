@@ -5,7 +5,7 @@ Each scenario uses a random subset of the operations and of the paths (swarm tes
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from random import Random
 
@@ -52,8 +52,22 @@ FAULTS = {
     "clone": 2,
 }
 """The operations, each with its weight."""
+_ACL_CHANGES = {"chmod": "setfacl", "chown": "setfacl", "chmod_all": "setfacl_all", "chown_all": "setfacl_all"}
+"""What may take the place of an operation in a scenario with ACLs."""
 OPERATIONS = {*CHANGES, *COMMANDS, *FAULTS, "unpack", "odd", "mkfifo", "decide", "snapshot"} - {"remake"}
-OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", "wipe", "exclude", "undo", OUTAGE, BUSY_LOGS}
+OPERATIONS |= {
+    *_ACL_CHANGES.values(),
+    "churn",
+    "tighten",
+    "mount",
+    "jam",
+    "boot",
+    "wipe",
+    "exclude",
+    "undo",
+    OUTAGE,
+    BUSY_LOGS,
+}
 """All that a scenario may have."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
@@ -68,6 +82,14 @@ _PACES = (70, 150, 400)
 _MAX_OPERATIONS = 30
 _PERMISSIONS = 0.15
 """The share of scenarios that are mostly about owners and modes: a disclosure takes several such changes."""
+_ACLS = 0.35
+"""The share of scenarios in which `setfacl` takes the place of many changes of owners and modes."""
+_ACL_OPTIONS = (
+    *("-m u:{0}:rX", "-m u:{0}:rX,d:u:{0}:rX") * 2,
+    *("-m g:{0}:rX", "-m u:{0}:rwX", "-m u:{0}:-", "-m d:u:{0}:rX", "-x u:{0}", "-x u:{0},d:u:{0}", "-b", "-k"),
+)
+_SITES = 0.12
+"""The share of scenarios with an episode of `_on_a_site`."""
 _RACES = 0.3
 """The share of scenarios in which changes race with scans and commits. A random gap seldom hits one."""
 _ODDITIES = 0.05
@@ -109,9 +131,8 @@ def make_partial(seed: int) -> Scenario:
     excludes = [rng.choice(_EXCLUDES), *(rng.choice(("", rng.choice(_EXCLUDES))) for _ in range(hosts - 2))]
     rng.shuffle(excludes)
     # The judges of flush and of a server's episodes assume that all hosts have all files.
-    operations = [
-        op for op in scenario.operations if op.do in {*CHANGES, *COMMANDS, *FAULTS, "unpack", "snapshot"} - {"flush"}
-    ]
+    kinds = {*CHANGES, *_ACL_CHANGES.values(), *COMMANDS, *FAULTS, "unpack", "snapshot"} - {"flush"}
+    operations = [op for op in scenario.operations if op.do in kinds]
     for _ in range(rng.choice((0, 0, 1, 2))):
         patterns = rng.choice(("", rng.choice(_EXCLUDES)))
         times = {"ms": rng.choice(_OUTAGES_MS), "after_ms": rng.choice(_GAPS_MS)}
@@ -169,6 +190,11 @@ def _over_ethernet(seed: int) -> Scenario:
         hashing_ms=hashing_ms,
         staging_ms=Random(f"staging {seed}").choice((0, 0, 0, 0, 1, 30)),
     )
+    if (sites := Random(f"sites {seed}")).random() < _SITES:
+        scenario = _on_a_site(scenario, sites)
+    if (lists := Random(f"acls {seed}")).random() < _ACLS:
+        initial, operations = _with_acls(scenario.initial, lists), _with_acls(scenario.operations, lists)
+        scenario = replace(scenario, initial=tuple(initial), operations=tuple(operations))
     if (servers := Random(f"servers {seed}")).random() < _SERVERS:
         scenario = _on_a_server(scenario, servers)
     transfers = Random(f"transfers {seed}")
@@ -221,6 +247,41 @@ def _on_a_server(scenario: Scenario, rng: Random) -> Scenario:
     return replace(scenario, initial=scenario.initial + initial, operations=operations)
 
 
+def _on_a_site(scenario: Scenario, rng: Random) -> Scenario:
+    """Give the tree a group, and insert a recursive change of its rights, while other hosts work in it."""
+    top, host = rng.choice(("", "d", "d")), rng.randrange(scenario.hosts)
+    initial = [Operation("write", path=path) for path in ("d/f", "d/s/h", "d/log")]
+    initial += [Operation("chown_all", path=top, other="group", n=_USERS[0])]
+    initial += [Operation("chmod_all", path=top, n=rng.choice(_GROUP_MODES))]
+
+    def change(host: int) -> Operation:
+        op = Operation("", host, top, ms=rng.choice((0, 0, 2, 30)), after_ms=rng.choice(_GAPS_MS[:-2]))
+        chown = replace(op, do="chown_all", n=rng.choice(_USERS), other=rng.choice(("", "group")))
+        setfacl = replace(op, do="setfacl_all", other=_acl_option(rng))
+        return rng.choice((replace(op, do="chmod_all", n=rng.choice(_MODES)), chown, setfacl))
+
+    other = (host + rng.randrange(1, scenario.hosts)) % scenario.hosts
+    log = Operation("log", other, "d/log", n=rng.randint(3, 8), ms=rng.choice((20, 100, 700)))
+    edit = Operation(rng.choice(("append", "save", "remove")), other, "d/f")
+    episode = [rng.choice((log, log, edit, change(other))), change(host)]
+    at = rng.choice((0, rng.randrange(len(scenario.operations) + 1)))
+    operations = (*scenario.operations[:at], *episode, *scenario.operations[at:])
+    return replace(scenario, initial=(*scenario.initial, *initial), operations=operations)
+
+
+def _with_acls(operations: Iterable[Operation], rng: Random) -> list[Operation]:
+    return [
+        replace(op, do=_ACL_CHANGES[op.do], other=_acl_option(rng), n=0)
+        if op.do in _ACL_CHANGES and rng.random() < 0.5
+        else op
+        for op in operations
+    ]
+
+
+def _acl_option(rng: Random) -> str:
+    return rng.choice(_ACL_OPTIONS).format(rng.choice(_USERS[:2]))
+
+
 def _with_large_files(operations: list[Operation], rng: Random) -> list[Operation]:
     writes = ("write", "save", "append", "deploy")
     return [replace(op, n=max(op.n, 120_000)) if op.do in writes and rng.random() < 0.7 else op for op in operations]
@@ -255,10 +316,11 @@ def mutate(scenario: Scenario, seed: int) -> Scenario:
     rng = Random(seed)
     chooser = _Chooser(rng, scenario.hosts, scenario)
     operations = list(scenario.operations) or chooser.next()
+    has_acls = any(op.do in _ACL_CHANGES.values() for op in (*scenario.initial, *operations))
     for _ in range(rng.randint(1, 3)):
         at, choice = rng.randrange(len(operations)), rng.random()
         if choice < 0.45 and len(operations) < _MAX_OPERATIONS:
-            operations[at + 1 : at + 1] = chooser.next()
+            operations[at + 1 : at + 1] = _with_acls(chooser.next(), rng) if has_acls else chooser.next()
         elif choice < 0.6 and len(operations) > 1:
             del operations[at]
         elif choice < 0.75:

@@ -145,7 +145,7 @@ class Record:
             shown = disk.shown.get(path)
             equal = [act for act in equal if shown is None or act.follows(shown)]
         elif not equal and after.kind != "dir":  # the agent has restricted it
-            equal = [act for act in acts if same_content(act.after, after) and act.after[-1] == after[-1]]
+            equal = [act for act in acts if same_content(act.after, after) and act.after.mtime_ns == after.mtime_ns]
             equal = [act for act in equal if act.after.uid == after.uid] or equal
         return next((act for act in equal if not disk.arrived & act.bit), equal[-1] if equal else None)
 
@@ -228,9 +228,9 @@ class Record:
         return any(one.mtime_ns > act.after.mtime_ns for one in earlier)
 
     def changes_rights(self, act: Act) -> bool:
-        """Whether an act gives a path another kind, mode, owner or group than some other act does."""
+        """Whether an act gives a path another kind or other rights than some other act does."""
         states = (one.after for one in self.by_path[act.path] if one.after is not None)
-        return act.after is not None and any(one[:5] != act.after[:5] for one in states)
+        return act.after is not None and any(one._replace(mtime_ns=act.after.mtime_ns) != act.after for one in states)
 
     def is_destroyed(self, act: Act) -> bool:
         """Whether the only disks that an act had reached were erased or set back."""

@@ -108,7 +108,10 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
     if agent and fields["event"] == "index_not_writable" and agent.host.released and agent.host.full:
         world.index_refused.setdefault(agent.host.number, world.now)
     if agent and fields["event"] == "private_directory_restored":  # `chown -R` has cost it all that was staged
-        if not any(op.do in ("chown_all", "chmod_all", "wipe") and not op.path for op in world.scenario.operations):
+        if not any(
+            op.do in ("chown_all", "chmod_all", "setfacl_all", "wipe") and not op.path
+            for op in world.scenario.operations
+        ):
             world.fail("errors", f"{agent.host.name} distrusts a private directory that no user has changed")
         world.troubles.append(Trouble(agent.host, "untrusted", world.now - 5 * SECOND, world.now))
     if agent and fields["event"] == "entries_failed" and fields["reason"].endswith(_BY_HAND):

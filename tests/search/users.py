@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from random import Random
 
+from . import acls
 from .disk import PRIVATE, ancestors
 from .host import Host
 from .judges import MARK
@@ -169,6 +170,15 @@ class User:
         _chown(self._place(op.path), op)
         yield
 
+    def setfacl(self, op: Operation) -> Steps:
+        """With the option in ``other``, such as "-m u:1001:rX,d:u:1001:rX"."""
+        acls.setfacl(self._place(op.path), op.other)
+        yield
+
+    def setfacl_all(self, op: Operation) -> Steps:
+        """`setfacl -R`."""
+        yield from self._each(self._below(op.path, private=True), lambda place: acls.setfacl(place, op.other))
+
     def chmod_all(self, op: Operation) -> Steps:
         """`chmod -R`."""
         yield from self._each(self._below(op.path, private=True), lambda place: _chmod(place, op.n))
@@ -257,6 +267,8 @@ def _copy(source: Path, target: Path) -> None:
     status = source.lstat()
     if _is_directory(source):
         target.mkdir(status.st_mode)
+        for name in os.listxattr(source):
+            os.setxattr(target, name, os.getxattr(source, name))
     elif os.path.lexists(target):
         raise FileExistsError(target)
     elif stat.S_ISFIFO(status.st_mode):

@@ -320,7 +320,12 @@ class World:
         first, *others = (self._comparable(host) for host in self.hosts)
         for host, other in zip(self.hosts[1:], others, strict=True):
             for path, one, two in changes(first, other):
-                if one and two and one[:-1] == two[:-1] and self._has_stale_time(path, 0, host.number):
+                if (
+                    one
+                    and two
+                    and one._replace(mtime_ns=two.mtime_ns) == two
+                    and self._has_stale_time(path, 0, host.number)
+                ):
                     reason = "convergence: 0.2.0 has an outdated time of a directory"
                     self.exempt[reason] = self.excused[reason] = 1
                     continue
@@ -353,7 +358,7 @@ class World:
                 name = path.rpartition("/")[2]
                 if not host.disk.is_orphan(path):
                     view[f".l2sync/conflicts/*/{name}"] = (
-                        state._replace(mode=0, uid=0, gid=0) if name in touched else state
+                        state._replace(mode=0, uid=0, gid=0, acl=()) if name in touched else state
                     )
             elif state.kind == "dir":
                 view[path] = state._replace(mtime_ns=os.lstat(host.disk.root / path).st_mtime_ns)
