@@ -17,6 +17,7 @@ from random import Random
 
 import msgspec
 
+from . import rights_judges  # noqa: F401 (the summary lists all subclasses of Judge)
 from .generator import OPERATIONS, make, make_partial, make_udp, make_undo, mutate
 from .judges import Judge
 from .loader import MEASURED
@@ -181,7 +182,7 @@ class Search:
         rate = 60 * self._ran / max(self._cpu_s, 0.001)
         failed = "".join(f", {judge} {count}" for judge, count in self.failures.most_common())
         print(f"{self._ran} scenarios, {rate:.0f} per CPU minute: {self.failures.total()} failed{failed}")
-        for judge in sorted({"convergence", *(one.name for one in Judge.__subclasses__())}):
+        for judge in sorted({"convergence", *self._judged, *(one.name for one in Judge.__subclasses__())}):
             reasons = {key: count for key, count in self._exempt.most_common() if key.startswith(f"{judge}: ")}
             cases = self._judged[judge] + sum(reasons.values())
             share = f"judged {100 * self._judged[judge] / cases:5.1f} % of {cases} cases" if cases else "had no case"

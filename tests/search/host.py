@@ -25,7 +25,8 @@ from l2sync.agent.host.join_marks import clear_invited, mark_invited
 from l2sync.agent.runtime import scan_forecast, udp_service
 from l2sync.agent.runtime.open_link import EVERYWHERE, OpenLink, open_link, ping_opener
 from l2sync.link import MultiLink
-from l2sync.modtree import Kind
+from l2sync.modtree import Kind, TreePath
+from l2sync.modtree.exclude_rules import ExcludeRules
 from l2sync.node.batches.incoming_batch import IncomingBatch
 from l2sync.schema.named import Named
 from l2sync.schema.requests import Reply, StatusQuery, decode_reply, encode_line
@@ -301,6 +302,9 @@ class Host:
     def was_released(self, since: int) -> bool:
         """Whether it has had that agent since a time."""
         return self.released or self.released_until >= since
+
+    def excludes(self, path: str) -> bool:
+        return bool(self.exclude) and ExcludeRules(self.exclude)(TreePath(os.fsencode(path)))
 
     def open_paths(self) -> set[str]:
         """The paths of the files that users' programs have open."""

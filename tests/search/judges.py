@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import permutations
@@ -14,16 +13,15 @@ from l2sync.frames.header import MORE_FOLLOWS
 from l2sync.schema.status import HeldInfo, Status
 from tests.rig.simulated_segment import Rules
 
-from .disk import State, View, ancestors, is_copy, is_stashed
+from .disk import State, ancestors, is_copy, is_stashed
 from .kernel import SECOND, START
-from .record import DESTROYED, Act, Change, same_content, same_file
+from .permissions import grants, is_merge
+from .record import DESTROYED, Act, Change, Record, same_content, same_file
 
 if TYPE_CHECKING:
     from .host import Host
     from .world import World
 
-USERS = (1001, 1002, 1003)
-"""Each is alone in the group of his number."""
 MARK = b" plain text "
 """It is in each file."""
 SMALL = 10_000
@@ -41,7 +39,8 @@ HELD_RIGHTS = "a directory's new rights are held with a deletion"
 LOST_LIST = "content that was pushed behind a lost lock or updtree is sent again"
 PUSHED_EARLY = "content that was pushed with a rename is sent again to a host that was catching up"
 OUTAGES = "down", "cut", "pause", "stall", "full"
-REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
+LINGERS = "a directory lingers in place of a file, with the file's rights or its owner's alone"
+CHANGED_WHILE_STAGED = "a recursive change of rights has reached the file just before it got its name"
 Case = tuple[bool, str, str | None]
 """Whether a promise holds, the fault if it doesn't, and the exemption that covers it."""
 
@@ -200,10 +199,9 @@ class Loss(Judge):
 class Outcome(Judge):
     """At the end, each path has what a user put there and no user replaced: nothing old or deleted is back.
 
-    A file may have fewer rights than it was given (docs/attributes.md, "Opened directories"). A directory stays, with
-    any of its attributes, for the sake of a concurrent change in it (docs/conflicts.md). Even a removal in it changes
-    its time, which beats a deletion. What a new host brings along is concurrent with all. An act that was destroyed
-    with its disk has replaced nothing.
+    Concurrent rights may be merged. A directory stays, with any of its attributes, for the sake of a concurrent change
+    in it (docs/conflicts.md). Even a removal in it changes its time, which beats a deletion. What a new host brings
+    along is concurrent with all. An act that was destroyed with its disk has replaced nothing.
     """
 
     name = "outcome"
@@ -237,10 +235,11 @@ class Outcome(Judge):
                 continue
             acts = [act for act in self.record.by_path[path] if act.after and self._explains(act, state)]
             replacers = [list(filter(self._stands, self.record.replacers(act))) for act in acts]
-            if state.kind == "dir" and self._kept_for_content(path):
-                gave_way = [act for act in self.record.by_path[path] if _as_directory(act.after) == state]
-                replacers = [[]] * (len(acts + gave_way) + self._is_left_to_owner(path, state))
+            if is_kept := state.kind == "dir" and self._kept_for_content(path):
+                replacers = [[]] * len(acts)
             doubts = [self._doubt(others) for others in replacers]
+            if is_kept and not acts and lingers_for_a_file(self.record, path, state):
+                doubts.append(LINGERS)
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 later = (act for act in self.record.by_path[path] if act.time >= self.world.began and act.before)
                 doubts += (self.by_release_at(self.world.began, path) for _ in later)
@@ -255,7 +254,7 @@ class Outcome(Judge):
                 doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
             is_as_written = any(act.after == state for act in acts)
             if not is_as_written and any(state in host.disk.changed_while_staged for host in self.world.hosts):
-                doubts.append("chown -R or chmod -R has reached the file just before it got its name")
+                doubts.append(CHANGED_WHILE_STAGED)
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
@@ -267,40 +266,11 @@ class Outcome(Judge):
         others = self.record.replacers(act)
         return act.is_concurrent(twin) and all(one.host != act.host and not one.follows(twin) for one in others)
 
-    def _is_left_to_owner(self, path: str, state: State) -> bool:
-        """Whether only its owner may use a directory that was closed further and replaced by a file, or that two hosts
-        have closed to different users.
-        """
-        states = {act.after for act in self.record.by_path[path] if act.after}
-        directories = [one for one in states if one.kind == "dir"]
-        was_closed = any(one.mode & 0o055 != 0o055 for one in directories)
-        is_private = any(state == one._replace(mode=0o700) for one in directories)
-        closings = [act for act in self.record.by_path[path] if act.after in directories and not act.after.mode & 0o005]
-        is_disputed = any(one.host != other.host and one.after != other.after for one in closings for other in closings)
-        return is_private and was_closed and (is_disputed or 1 < len(directories) < len(states))
-
     def _explains(self, act: Act, state: State) -> bool:
-        """Whether a state is an act's, or that narrowed in a conflict which its user had not seen (decision 158)."""
-        if self._gives(act.path, act.after, state):
-            return True
-        if state.secret is None or state.secret != act.after.secret:
-            return False
-        files = [one for one in self.record.by_path[act.path] if one.after and one.after.kind == state.kind]
-        unseen = [one for one in files if not act.follows(one)]
-        limits = {one.after for one in files if any(map(one.is_concurrent, unseen))}
-        results = {act.after}
-        for _ in limits:
-            results |= {less for one in results for limit in limits for less in _narrowed(one, limit)}
-        return any(self._gives(act.path, one, state) for one in results)
-
-    def _gives(self, path: str, written: State, state: State) -> bool:
-        """Whether a state is what a user wrote, or that restricted: to its owner, or to root if he was kept out."""
-        if state == written or state.secret is None:
-            return state == written
-        private = written._replace(mode=written.mode & 0o700)
-        above = (act.after for one in ancestors(path) for act in self.record.by_path[one] if act.after)
-        kept_out = any(one.kind == "dir" and not _permits(one, written.uid, 1) for one in above)
-        return state == private or (kept_out and state == private._replace(uid=0, gid=0))
+        """Whether a state is an act's, or has its content and merged rights."""
+        is_same = same_content(state, act.after) and state.mtime_ns == act.after.mtime_ns
+        is_same &= grants(state) <= grants(act.after) and (state.uid, state.gid) == (act.after.uid, act.after.gid)
+        return state == act.after or (is_same and is_merge(state, self.record.rights_sources(act)))
 
     def _doubt(self, replacers: list[Act]) -> str | None:
         reasons = [self.record.void.get(act) or self._has_no_source(act) for act in replacers]
@@ -336,13 +306,15 @@ class Outcome(Judge):
         return any(brought or has_copy or removal.is_concurrent(act) for removal in removals for act in inside)
 
 
-def _narrowed(file: State, limit: State) -> Iterator[State]:
-    """A file within another version's rights: with its own owners, or with the other's if they get nothing new."""
-    mode, anybody = file.mode & limit.mode, limit.mode & limit.mode >> 3 & 0o7
-    yield file._replace(mode=mode if limit.gid == file.gid else mode & (0o700 | anybody * 0o011))
-    is_roots = file.uid == 0 and not file.mode & 0o022
-    if same_content(file, limit) or (file.mode & 0o444 == 0o444 and (file.uid == limit.uid or is_roots)):
-        yield file._replace(mode=mode, uid=limit.uid, gid=limit.gid)
+def lingers_for_a_file(record: Record, path: str, state: State) -> bool:
+    """Whether a directory has the rights of a file that has replaced it, or is left to its owner since then."""
+    states = {act.after for act in record.by_path[path] if act.after}
+    directories = [one for one in states if one.kind == "dir"]
+    if state.kind != "dir" or len(directories) == len(states):
+        return False
+    was_closed = any(one.mode & 0o055 != 0o055 or one.acl for one in directories)
+    is_private = any(state == State("dir", "", 0o700, one.uid, one.gid, 0) for one in states)
+    return (is_private and was_closed) or state in map(_as_directory, states)
 
 
 def _as_directory(state: State | None) -> State | None:
@@ -400,16 +372,7 @@ class Order(Judge):
             self._older.update(dict.fromkeys(pointers, older))
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
-        pointers = (act for act in arrived if not self._is_restricted_rival(act, changes))
-        self.check_all(case for pointer in pointers for case in self._cases(host, pointer))
-
-    def _is_restricted_rival(self, pointer: Act, changes: list[Change]) -> bool:
-        """Whether a pointer only seems to have arrived: a concurrent file has won, and equals it once restricted."""
-        before, after = next((old, new) for path, old, new in changes if path == pointer.path)
-        if before is None or after is None or not before.mode & 0o077 or after.mode != before.mode & 0o700:
-            return False
-        rivals = (act.after for act in self.record.by_path[pointer.path] if act.is_concurrent(pointer))
-        return same_content(before, after) and before.mtime_ns == after.mtime_ns and before in rivals
+        self.check_all(case for pointer in arrived for case in self._cases(host, pointer))
 
     def _cases(self, host: Host, pointer: Act) -> Iterator[Case]:
         shown, unclosed = self.record.disks[pointer.host].shown, self.world.hosts[pointer.host].open_paths()
@@ -429,7 +392,7 @@ class Order(Judge):
     def _doubt(self, host: Host, pointer: Act, file: Act) -> str | None:
         acts = self.record.by_path[pointer.path]
         twins = (act for act in acts if act.after == pointer.after)
-        # An earlier one comes again only if it is restricted, or if what replaced it on this host doesn't count.
+        # An earlier one comes again only with merged rights, or if what replaced it on this host doesn't count.
         may_return = any(act.host == host.number and act in self.record.void for act in acts)
         may_return |= self.record.disks[host.number].view[pointer.path] != pointer.after
         if any((may_return or not pointer.follows(twin)) and file not in self._older.get(twin, ()) for twin in twins):
@@ -456,92 +419,11 @@ class Order(Judge):
             return "0.2.0 relays a peer's pointer in place of its own queued one"
         if any(one is not host and self.record.is_behind(one.number, file) for one in relays):
             return "another host, which could not update the file, relays the pointer"  # it was judged there
-        refused = (one for one in ancestors(file.path) if self.world.refused_at.get((host, one), 0) > file.time)
-        is_awaited = leads_to_it and file.path not in self.record.disks[host.number].view
-        if not is_awaited and any(map(self.record.is_below_a_user, refused)):
-            return REFUSED_OWNER
         own = (act for act in self.record.acts if act.host == host.number and act.time >= self.world.began)
         replaced = (act.before for act in own if not same_content(act.before, act.after))
         if self.by_release(file.time, host.number) and any(same_content(old, file.after) for old in replaced):
             return "0.2.0 doesn't wait for a file whose local source its user has changed"
         return self.record.void.get(file) or self.record.void.get(pointer)
-
-
-class Rights(Judge):
-    """No user can read a file by an agent's work that he could not read by a user's.
-
-    A directory's new attributes and a concurrent change in it both take effect (docs/conflicts.md). That doesn't hold
-    for a directory that two hosts have made. To remove one and make it again may look like a chmod to any scan.
-    """
-
-    name = "rights"
-
-    def __init__(self, world: World) -> None:
-        super().__init__(world)
-        self._readers = defaultdict[str | None, set[int]](set)
-        """By `State.secret`: who could read it somewhere, after a user's act."""
-
-    def user_acted(self, host: Host, acts: list[Act]) -> None:
-        view = self.record.disks[host.number].view
-        for path in _files_at(view, (act.path for act in acts)):
-            self._readers[view[path].secret] |= _readers(view, path)
-
-    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
-        view = self.record.disks[host.number].view
-        # `resolve` puts a copy that was aside into its directory, which users may have opened on purpose meanwhile.
-        resolved = {old.secret for path, old, new in changes if host.commands and is_stashed(path) and old and not new}
-        changed = {path for path, _, _ in changes}
-        # A FIFO has no content. To put an equal one in its place is no more than `touch`.
-        touched = {path for path, old, new in changes if old and new and old.kind == "fifo" and old[:5] == new[:5]}
-        for path in _files_at(view, changed):
-            if path in touched and changed.isdisjoint(ancestors(path)):
-                self._readers[view[path].secret] |= _readers(view, path)
-            gained = _readers(view, path) - self._readers[view[path].secret]
-            safe = not gained or view[path].secret in resolved or self._both_take_effect(host, path)
-            doubt = self._doubt(host, path)
-            self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
-            self._readers[view[path].secret] |= gained
-
-    def _doubt(self, host: Host, path: str) -> str | None:
-        """0.2.0 may disclose a file on its own host, and pass on what it has made of the path or a directory above."""
-        places = (path, *ancestors(path))
-        origins = [act for place in places for act in self.record.by_path[place] if act.time >= self.world.began]
-        if not origins and not is_copy(path):
-            return None
-        doubts = (self.by_release(act.time, act.host) for act in origins)
-        merged = RELEASE if self.world.merged_by_release.intersection(places) else None
-        return self.by_release(self.world.now, host.number) or merged or next(filter(None, doubts), None)
-
-    def _both_take_effect(self, host: Host, path: str) -> bool:
-        disk = self.record.disks[host.number]
-        above = [disk.shown[one] for one in ancestors(path) if one in disk.shown]
-        writes = [disk.shown[path]] if path in disk.shown else []
-        writes = writes or [act for act in self.record.acts if act.after and act.after.secret == disk.view[path].secret]
-        acts = (act for one in ancestors(path) for act in self.record.by_path[one])
-        changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
-        # Of equal acts, the record takes the earliest for the one that has arrived. It may have been a later one.
-        equal = [act for act in changed if (one := disk.shown.get(act.path)) and act.follows(one)]
-        equal = [act for act in equal if act.after == disk.view.get(act.path)]
-        if any(one.is_concurrent(write) for one in equal for write in writes):
-            return True
-        return any(one.is_concurrent(other) for one in changed if disk.arrived & one.bit for other in (*above, *writes))
-
-
-def _files_at(view: View, paths: Iterable[str]) -> list[str]:
-    """The regular files and FIFOs at and below some paths."""
-    tops = set(paths)
-    files = (path for path, state in view.items() if state.secret and not is_stashed(path))
-    return [path for path in files if path in tops or not tops.isdisjoint(ancestors(path))]
-
-
-def _readers(view: View, path: str) -> set[int]:
-    needs = [*((view[above], 1) for above in ancestors(path)), (view[path], 4)]
-    return {user for user in USERS if all(_permits(state, user, bit) for state, bit in needs)}
-
-
-def _permits(state: State, user: int, bit: int) -> bool:
-    """An owner can give himself any right."""
-    return state.uid == user or bool(state.mode & (bit << 3 if state.gid == user else bit))
 
 
 class TrueWords(Judge):
@@ -790,8 +672,7 @@ class Progress(Judge):
         was_held = any(one.in_doubt and self.world.has_held(one.number, since) for one in pair)
         if is_waiting or was_held or any(one in self.world.held_since for one in pair):
             return "one of the two hosts holds a deletion"
-        is_directory = act.after is not None and act.after.kind == "dir"
-        return REFUSED_OWNER if is_directory and self.record.is_below_a_user(act.path) else self.record.void.get(act)
+        return self.record.void.get(act)
 
 
 class Together(Judge):

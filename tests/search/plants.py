@@ -29,7 +29,7 @@ class Plant(NamedTuple):
 PLANTS = {
     "open-barrier": Plant(
         "the scheduler reports a pointer although an earlier change is unscanned",
-        ("order", "rights"),
+        ("order", "disclosure"),
         (
             Edit(
                 "l2sync/agent/scheduler/scheduler.py", "oldest_complete()) <= held.barrier:", "oldest_complete()) < 0:"
@@ -47,10 +47,24 @@ PLANTS = {
     ),
     "restore-discloses": Plant(
         "restore ignores the directories that protected a file, as in 0.2.0",
-        ("rights",),
+        ("disclosure",),
         (
             Edit(
                 "l2sync/store/history/restore.py", "doubt = self._check(kept, levels, Access.of(entry))", "doubt = None"
+            ),
+        ),
+    ),
+    "private-edits": Plant(
+        "each edited file becomes 0600 on all hosts",
+        ("given", "access", "outcome"),
+        (
+            Edit(
+                "l2sync/store/scan/file_reader.py",
+                "            status, chunks, attributes, moved = self._hasher.hash(",
+                "            if before and before.mtime_ns != status.st_mtime_ns and status.st_mode & 0o077:\n"
+                "                os.chmod(name(path), 0o600, dir_fd=directory)\n"
+                "                status = os.stat(name(path), dir_fd=directory)\n"
+                "            status, chunks, attributes, moved = self._hasher.hash(",
             ),
         ),
     ),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from .disk import State, View, ancestors, is_copy, is_stashed, original_name
@@ -27,6 +27,8 @@ class Act:
     """The acts that had reached this host's disk."""
     moved: bool
     """Whether the inode came from another path, or went to one."""
+    in_place: bool = False
+    """Whether the path has kept its inode."""
 
     @property
     def bit(self) -> int:
@@ -38,6 +40,13 @@ class Act:
         if self.after is None or self.after.kind == "dir":
             return False
         return self.moved or (self.after.kind == "link" and not same_content(self.before, self.after))
+
+    @property
+    def is_of_rights(self) -> bool:
+        """Whether it has changed nothing but owners, mode or ACLs."""
+        if not self.in_place or not same_content(self.before, self.after):
+            return False
+        return self.before.mtime_ns == self.after.mtime_ns and self.before != self.after
 
     def follows(self, other: Act) -> bool:
         return bool(self.past & other.bit)
@@ -102,24 +111,29 @@ class Record:
         """The removals of copies with a whole private directory, which must not spread to other hosts."""
         self.found: set[Act] = set()
         """The acts that a host made before it first joined."""
+        self.withheld = defaultdict[Act, list[State]](list)
+        """What agents have made of an act's result, because another host has opened a directory above it."""
 
-    def add(self, host: int, now: int, change: Change, moved: bool = False) -> Act:
+    def add(self, host: int, now: int, change: Change, moved: bool = False, in_place: bool = False) -> Act:
         disk = self.disks[host]
-        act = Act(len(self.acts), now, host, *change, disk.arrived, moved)
+        act = Act(len(self.acts), now, host, *change, disk.arrived, moved, in_place)
         self.acts.append(act)
         self.by_path[act.path].append(act)
         disk.shown[act.path] = act
         disk.arrived |= act.bit
         return act
 
-    def user_changed(self, host: int, now: int, view: View, moved: set[str], relinked: set[str]) -> list[Act]:
+    def user_changed(
+        self, host: int, now: int, view: View, moved: set[str], relinked: set[str], kept: Container[str] = ()
+    ) -> list[Act]:
         """``moved``: the old and new paths of renames. A rename onto an equal file is an act, too.
 
         ``relinked``: the paths whose inodes have gained or lost another name. That changes their metadata.
+        ``kept``: the paths that have the same inode as before.
         """
         disk, touched = self.disks[host], sorted(moved | relinked)
         twins = [(path, view[path], view[path]) for path in touched if disk.view.get(path) == view.get(path)]
-        acts = [self.add(host, now, change, change[0] in moved) for change in changes(disk.view, view) + twins]
+        acts = [self.add(host, now, one, one[0] in moved, one[0] in kept) for one in changes(disk.view, view) + twins]
         disk.view = view
         return acts
 
@@ -144,7 +158,7 @@ class Record:
         if after is None:
             shown = disk.shown.get(path)
             equal = [act for act in equal if shown is None or act.follows(shown)]
-        elif not equal and after.kind != "dir":  # the agent has restricted it
+        elif not equal and after.kind != "dir":  # the agent has merged its rights
             equal = [act for act in acts if same_content(act.after, after) and act.after.mtime_ns == after.mtime_ns]
             equal = [act for act in equal if act.after.uid == after.uid] or equal
         return next((act for act in equal if not disk.arrived & act.bit), equal[-1] if equal else None)
@@ -232,13 +246,16 @@ class Record:
         states = (one.after for one in self.by_path[act.path] if one.after is not None)
         return act.after is not None and any(one._replace(mtime_ns=act.after.mtime_ns) != act.after for one in states)
 
+    def rights_sources(self, act: Act) -> list[State]:
+        """An act's result, and those with which agents may have merged it: in conflicts that its user had not seen."""
+        alike = [one for one in self.by_path[act.path] if one.after is not None and one.after.kind == act.after.kind]
+        unseen = [one for one in alike if not act.follows(one)]
+        merged = [act, *(one for one in alike if any(map(one.is_concurrent, unseen)))]
+        return [state for one in merged for state in (one.after, *self.withheld.get(one, ()))]
+
     def is_destroyed(self, act: Act) -> bool:
         """Whether the only disks that an act had reached were erased or set back."""
         return self.void.get(act) in DESTROYED
-
-    def is_below_a_user(self, path: str) -> bool:
-        """Whether a directory above a path has ever been another user's than root's."""
-        return any(act.after and act.after.uid for above in ancestors(path) for act in self.by_path[above])
 
     def replacers(self, act: Act) -> Iterator[Act]:
         """The later acts at the same path whose users had seen this one."""

@@ -22,9 +22,7 @@ import trio
 from l2sync.schema.status import Status
 
 from . import kernel
-from .disk import View
 from .host import CURRENT, Host, current_agent, replace_io
-from .judges import REFUSED_OWNER
 from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
 from .partial_hosts import PartialWorld
@@ -40,7 +38,6 @@ CONVERGENCE = 90 * SECOND
 _CALM_S = 1.5
 """For how long they must then stay in sync."""
 _CPU_S = 60
-_BY_HAND = "set owner and mode by hand"
 _HOME = Path("/dev/shm")
 """A tmpfs of the run's own is mounted there."""
 _WARM_UP = Scenario(
@@ -114,8 +111,6 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         ):
             world.fail("errors", f"{agent.host.name} distrusts a private directory that no user has changed")
         world.troubles.append(Trouble(agent.host, "untrusted", world.now - 5 * SECOND, world.now))
-    if agent and fields["event"] == "entries_failed" and fields["reason"].endswith(_BY_HAND):
-        world.refused_at[agent.host, fields["path"]] = world.now
     if agent and "no space left" in str(fields.get("reason")).lower():
         world.space.ran_out(agent.host)
     if agent and fields["event"] == "deletion_waits":
@@ -209,8 +204,6 @@ async def _attend(world: World, host: Host) -> Status | None:
             for failure in tree.failing:
                 if isinstance(world, PartialWorld):
                     world.attend(host, failure.path, failure.reason)
-                elif failure.reason.endswith(_BY_HAND):
-                    _set_by_hand(host, failure.path)
             asks = host.in_doubt and any(problem.code == "held" for problem in status.problems)
             if asks or any(held.by == host.name for held in tree.held):
                 host.note(f"held: {'; '.join(status.reasons)}")
@@ -220,26 +213,6 @@ async def _attend(world: World, host: Host) -> Status | None:
                     world.restores.succeeded(host, deletions)
         return status
     return None
-
-
-def _set_by_hand(host: Host, path: str) -> None:
-    """Give a directory the attributes that its agent refuses to set, if another user could have put it there.
-
-    If it holds only its owner's files where it has those attributes, the agents must get there by themselves.
-    """
-    world, views = host.world, [disk.view for disk in host.world.record.disks]
-    own = views[host.number].get(path)
-    wanted = next((view[path] for view in views if view.get(path, own) != own and _is_mixed(view, path)), None)
-    if wanted is not None and world.record.is_below_a_user(path):
-        for counts in (world.exempt, world.excused):
-            counts[f"convergence: {REFUSED_OWNER}"] += 1
-        act_at_once(host, Operation("chown", path=path, n=wanted.uid))
-        act_at_once(host, Operation("chmod", path=path, n=wanted.mode))
-
-
-def _is_mixed(view: View, directory: str) -> bool:
-    """Whether something directly in a directory has another owner."""
-    return any(state.uid != view[directory].uid for path, state in view.items() if path.rpartition("/")[0] == directory)
 
 
 def _not_in_sync(host: Host, status: Status | None) -> str | None:

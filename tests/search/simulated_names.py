@@ -16,8 +16,9 @@ from l2sync.store.owners import accounts, name_service
 from l2sync.store.owners.name_service import Answer, Question
 
 from .disk import PRIVATE, ancestors, is_copy
-from .judges import USERS, Judge
+from .judges import Judge
 from .kernel import MS, SECOND
+from .permissions import USERS
 from .record import Act, Change, same_content
 from .scenario import Operation, Scenario
 

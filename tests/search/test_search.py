@@ -81,22 +81,6 @@ def agents_work(runner, case, host):
 
 
 @pytest.mark.slow
-def test_a_held_file_is_restricted_if_its_directory_s_closing_loses(runner):
-    """No judge demands it: to them, a directory's new rights and a concurrent write in it both take effect."""
-    for host in ("h0", "h1"):
-        versions = [one for one in agents_work(runner, "a-held-closing-loses-to-a-chmod", host) if "d/g =" in one]
-        assert versions and all(" 600 0:0" in one for one in versions)
-
-
-@pytest.mark.slow
-def test_a_held_closing_gives_no_way_without_its_held_files(runner):
-    for host in ("h0", "h1"):
-        done = agents_work(runner, "a-held-closing-meets-a-closing-and-an-opening", host)
-        is_restricted = any(one.startswith("d/g =") and " 600 " in one for one in done)
-        assert is_restricted or not any(one.startswith("d = dir 755") for one in done)
-
-
-@pytest.mark.slow
 def test_a_held_link_follows_its_directory_s_closing(runner):
     done = agents_work(runner, "a-held-link-meets-a-write", "h0")
     assert ["link secret" in one for one in done].index(True) > done.index("d = dir 750 0:0")
@@ -236,6 +220,12 @@ def test_a_scenario_without_operations_can_be_mutated():
 def test_a_plant_fits_the_source(name: str) -> None:
     for edit in PLANTS[name].edits:
         compile(edit.apply((ROOT / edit.file).read_text()), edit.file, "exec")
+
+
+@pytest.mark.slow
+def test_the_search_finds_invented_rights_within_a_minute(runner: Runner, tmp_path: Path, capsys) -> None:
+    assert main(["--plant", "private-edits", "--minutes", "1", "--unguided", "--no-shrink", "--out", str(tmp_path)])
+    assert "with rights that no user gave" in capsys.readouterr().out
 
 
 @pytest.mark.deep

@@ -22,7 +22,7 @@ from l2sync.frames import FRAME_KINDS, Kind
 from l2sync.schema.status import Status
 from tests.rig.simulated_segment import Rules, SimulatedSegment
 
-from . import judges, resource_judges
+from . import judges, resource_judges, rights_judges
 from .disk import Image, View, ancestors
 from .host import AgentProcess, Host
 from .kernel import MS, SECOND, START, Timeline
@@ -99,8 +99,6 @@ class World:
         self.in_grace: set[Host] = set()
         """The hosts that hold a mass deletion, from the start of its grace period."""
         self._hold_ended_at: dict[Host, int] = {}
-        self.refused_at: dict[tuple[Host, str], int] = {}
-        """By host and directory: when its new owner or mode was last refused there."""
         self.index_refused: dict[int, int] = {}
         """By number of a host with 0.2.0: when its full index first refused a scan's entries."""
         self.working: AgentProcess
@@ -124,11 +122,18 @@ class World:
         self.names = SimulatedNames(self)
         self.record = Record(scenario.hosts)
         self.true_words, self.locks = judges.TrueWords(self), judges.Locks(self)
-        self.progress, self._wire, self._rights = judges.Progress(self), judges.Wire(self), judges.Rights(self)
+        self.progress, self._wire = judges.Progress(self), judges.Wire(self)
+        self._disclosure = rights_judges.Disclosure(self)
         self.restores = judges.Restores(self)
         self.cost = judges.Cost(self)
         others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome, judges.Together
-        self.judges = [*(judge(self) for judge in others), self._rights, self.true_words, self._wire, self.cost]
+        self.judges = [*(judge(self) for judge in others), self.true_words, self._wire, self.cost]
+        self.judges += [
+            rights_judges.Given(self),
+            rights_judges.Access(self),
+            rights_judges.Merge(self),
+            self._disclosure,
+        ]
         self.space, self.mounts = resource_judges.Space(self), resource_judges.Mounts(self)
         self.cards = resource_judges.Cards(self)
         self.judges += [resource_judges.Retention(self), resource_judges.Copies(self), self.mounts]
@@ -184,8 +189,9 @@ class World:
         came = {inode for path, inode in after.items() if before.get(path) != inode}
         moved = {path for path, inode in after.items() if inode in left and before.get(path) != inode}
         moved |= {path for path, inode in before.items() if inode in came and path not in after}
-        relinked = {path for path, inode in after.items() if inode in left | came and before.get(path) == inode}
-        acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved, relinked)
+        kept = {path for path, inode in after.items() if before.get(path) == inode}
+        relinked = {path for path in kept if after[path] in left or after[path] in came}
+        acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved, relinked, kept)
         if moved and not self._is_watched(host, acts, before):
             self.unwatched.update(act for act in acts if act.moved)
         self._note_inodes(host, before)
@@ -197,7 +203,7 @@ class World:
         for judge in self.judges:
             if not by_command:
                 judge.user_acted(host, acts)
-            elif judge is self._rights:
+            elif judge is self._disclosure:
                 judge.agent_changed(host, [(act.path, act.before, act.after) for act in acts], [])
         return acts
 

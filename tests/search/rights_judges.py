@@ -1,0 +1,249 @@
+"""The judges of owners, modes and ACLs. They look from both sides: nobody gains access, and nobody loses it."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from itertools import combinations
+from typing import TYPE_CHECKING
+
+from .disk import State, View, ancestors, is_copy, is_stashed
+from .judges import CHANGED_WHILE_STAGED, LINGERS, RELEASE, Case, Judge, lingers_for_a_file
+from .permissions import admitted, always_admitted, grants, intersection, is_merge, is_withheld, readers, union
+from .record import Act, Change, same_content, same_file
+
+if TYPE_CHECKING:
+    from .host import Host
+    from .world import World
+
+
+def _files_at(view: View, paths: Iterable[str]) -> list[str]:
+    """The regular files and FIFOs at and below some paths."""
+    tops = set(paths)
+    files = (path for path, state in view.items() if state.secret and not is_stashed(path))
+    return [path for path in files if path in tops or not tops.isdisjoint(ancestors(path))]
+
+
+def _by_release(judge: Judge, host: Host, path: str) -> str | None:
+    """0.2.0 may give a file wrong rights on its own host, and pass on what it has made of it or a directory above."""
+    world, places = judge.world, (path, *ancestors(path))
+    origins = [act for place in places for act in judge.record.by_path[place] if act.time >= world.began]
+    if not origins and not is_copy(path):
+        return None
+    doubts = (judge.by_release(act.time, act.host) for act in origins)
+    merged = RELEASE if world.merged_by_release.intersection(places) else None
+    return judge.by_release(world.now, host.number) or merged or next(filter(None, doubts), None)
+
+
+def _by_accident(judge: Judge, path: str, state: State) -> str | None:
+    """The exemption for rights that are no user's wish for a path, and no merge of such."""
+    if any(state in host.disk.changed_while_staged for host in judge.world.hosts):
+        return CHANGED_WHILE_STAGED
+    return LINGERS if lingers_for_a_file(judge.record, path, state) else None
+
+
+class Given(Judge):
+    """Each owner, mode and ACL that an agent sets is one that a user gave that path, or a merge of concurrent ones.
+
+    There is one exception. What the other hosts could not know loses the access that a directory above it withheld
+    on its host, when another host opens that.
+    """
+
+    name = "given"
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        for path, before, after in changes:
+            if after is not None and not is_stashed(path):
+                holds = self._is_given(path, after) or self._note_withheld(host, path, before, after)
+                doubt = _by_release(self, host, path) or (None if holds else _by_accident(self, path, after))
+                self.check(holds, f"{host.name} has {path or '.'} = {after}, with rights that no user gave", doubt)
+
+    def _is_given(self, path: str, state: State) -> bool:
+        acts = self.record.by_path[path]
+        if is_copy(path):
+            acts = [act for act in self.record.acts if same_file(path, act.path)]
+        acts = [act for act in acts if act.after is not None and act.after.kind == state.kind]
+        if any(act.after.rights == state.rights for act in acts):
+            return True
+        return any(is_merge(state, self.record.rights_sources(act)) for act in acts)
+
+    def _note_withheld(self, host: Host, path: str, before: State | None, after: State) -> bool:
+        """Whether a change is that exception. If so, the record counts the result as given."""
+        record, disk = self.record, self.record.disks[host.number]
+        if not same_content(before, after):
+            return False
+        own = [act for act in record.by_path[path] if disk.arrived & act.bit and same_content(act.after, before)]
+        unknown = [act for act in own if act in record.void or host.joining or host.in_doubt or host.excludes(path)]
+        for directory in ancestors(path) if unknown else ():
+            acts = [act for act in record.by_path[directory] if act.after is not None and act.after.kind == "dir"]
+            opened = set().union(*(admitted(act.after) for act in acts if act.host != host.number))
+            closed = (act.after for act in acts if disk.arrived & act.bit and opened - admitted(act.after))
+            if any(is_withheld(before, after, one) for one in closed):
+                for act in unknown:
+                    record.withheld[act].append(after)
+                return True
+        return False
+
+
+class Access(Judge):
+    """A user whom the old and the new rights of a path both admit is never refused by it, on any host.
+
+    The old rights are those that the host had last, and the new ones all that have not reached it yet.
+    """
+
+    name = "access"
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        known = self.record.disks[host.number].arrived & ~sum(act.bit for act in arrived)
+        for path, _, after in changes:
+            if after is None or after.kind == "link" or is_copy(path):
+                continue
+            acts = [act for act in self.record.by_path[path] if act.after is not None and act.after.kind == after.kind]
+            firm = [act for act in acts if known & act.bit and act not in self.record.void]
+            if current := [act for act in acts if not any(one.follows(act) and self._was_sent(one) for one in firm)]:
+                sources = [state for act in current for state in self.record.rights_sources(act)]
+                refused = always_admitted(sources) - admitted(after)
+                doubt = _by_release(self, host, path) or (_by_accident(self, path, after) if refused else None)
+                self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
+
+    def _was_sent(self, act: Act) -> bool:
+        """If not, a removal may have hidden it from all scans, and a directory that comes back lacks it."""
+        is_removed = any(one.after is None or one.after.kind != "dir" for one in self.record.replacers(act))
+        return act.after.kind != "dir" or not is_removed or self.world.was_everywhere(act, self.world.now)
+
+
+class Merge(Judge):
+    """At the end, concurrent changes of a path's content, owner, group and permissions have all taken effect.
+
+    Of two new owners or groups, either stands. Two changes of permissions give their union if both only grant. Else
+    what either has revoked stays revoked. A change of rights alone makes no conflict copy, and keeps no deleted file.
+    `Outcome` judges the paths that were replaced meanwhile.
+    """
+
+    name = "merge"
+
+    def converged(self) -> None:
+        view = self.record.disks[0].view
+        for path, acts in list(self.record.by_path.items()):
+            base, rivals = _last_conflict(acts)
+            if base is None or base.after is None or is_copy(path) or not any(act.is_of_rights for act in rivals):
+                continue
+            others = [act for act in rivals if not act.is_of_rights]
+            if base.after.kind == "file" and others and all(act.after is None for act in others):
+                self.check(path not in view, f"a change of rights has beaten {others[0]}", self._doubt(path, acts))
+            elif all(act.in_place and act.before != act.after for act in rivals) and _has_kind(view, base):
+                doubt = self._doubt(path, acts) or _by_accident(self, path, view[path])
+                cases = (*self._of_content(view, base, others), *_of_rights(view[path], base, rivals))
+                self.check_all((holds, f"{path or '.'} {fault}", doubt or excuse) for holds, fault, excuse in cases)
+
+    def _of_content(self, view: View, base: Act, edits: list[Act]) -> Iterator[Case]:
+        if edits and len({act.host for act in edits}) == 1:
+            state = view[base.path]
+            yield same_content(state, edits[-1].after), f"is {state}, not {edits[-1]}", None
+            contents = {act.after.content for act in (base, *edits)}
+            earlier = (act for act in self.record.by_path[base.path] if act.number < base.number)
+            is_first = not any(one.is_concurrent(other) for one, other in combinations(earlier, 2))
+            copies = [
+                one for one in view if is_copy(one) and same_file(one, base.path) and view[one].content in contents
+            ]
+            yield not (copies and is_first), f"has the copy {copies[:1]}, although only one host has edited it", None
+
+    def _doubt(self, path: str, acts: list[Act]) -> str | None:
+        releases = (self.by_release(self.world.began, host) for host in self.world.scenario.released)
+        return next(filter(None, (*map(self.record.void.get, acts), *releases)), None)
+
+
+def _last_conflict(acts: list[Act]) -> tuple[Act | None, list[Act]]:
+    """The last act at a path that is concurrent with none, and those after it."""
+    for at in reversed(range(len(acts))):
+        if not any(map(acts[at].is_concurrent, acts)):
+            return acts[at], acts[at + 1 :]
+    return None, acts
+
+
+def _has_kind(view: View, act: Act) -> bool:
+    return act.path in view and view[act.path].kind == act.after.kind
+
+
+def _heads(acts: list[Act]) -> list[Act]:
+    return [act for act in acts if not any(other.follows(act) for other in acts)]
+
+
+def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
+    for field in ("uid", "gid"):
+        setters = [act for act in rivals if getattr(act.before, field) != getattr(act.after, field)]
+        wanted = {getattr(act.after, field) for act in _heads(setters) or [base]}
+        yield getattr(state, field) in wanted, f"is {state}, and users have given it the {field} {wanted}", None
+    setters = [act for act in rivals if grants(act.before) != grants(act.after)] or [base]
+    heads, found = _heads(setters), grants(state)
+    if not any(one.is_concurrent(other) for one, other in combinations(setters, 2)):
+        yield found == grants(heads[0].after), f"is {state}, without the permissions of {heads[0]}", None
+        return
+    states = [act.after for act in setters]
+    yield intersection(states) <= found <= union(states), f"is {state}, which is no merge of {heads[0]}", None
+    revoked = {act: grants(act.before) - grants(act.after) for act in setters}
+    granted = {act: grants(act.after) - grants(act.before) for act in setters}
+    for act in heads:
+        # A host whose own change has revoked the same shows no arrival, and may have granted it again on purpose.
+        again = frozenset().union(*(granted[one] for one in setters if one.number > act.number))
+        yield not found & revoked[act] & grants(base.after) - again, f"is {state}, against {act}", None
+        if not any(revoked.values()):
+            yield granted[act] <= found, f"is {state}, without the grant of {act}", None
+        elif not granted[act].difference(*revoked.values()) <= found:
+            yield False, "", "a grant beside a concurrent revocation is lost"
+
+
+class Disclosure(Judge):
+    """No user can read a file by an agent's work that he could not read by a user's.
+
+    To remove a directory and make it again may look like a chmod to any scan.
+    """
+
+    name = "disclosure"
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._readers = defaultdict[str | None, set[int]](set)
+        """By `State.secret`: who could read it somewhere, after a user's act."""
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        view = self.record.disks[host.number].view
+        for path in _files_at(view, (act.path for act in acts)):
+            self._readers[view[path].secret] |= readers(view, path)
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        view = self.record.disks[host.number].view
+        # `resolve` puts a copy that was aside into its directory, which users may have opened on purpose meanwhile.
+        resolved = {old.secret for path, old, new in changes if host.commands and is_stashed(path) and old and not new}
+        changed = {path for path, _, _ in changes}
+        # A FIFO has no content. To put an equal one in its place is no more than `touch`.
+        fifos = ((path, old, new) for path, old, new in changes if old and new and old.kind == new.kind == "fifo")
+        touched = {path for path, old, new in fifos if old.rights == new.rights}
+        for path in _files_at(view, changed):
+            if path in touched and changed.isdisjoint(ancestors(path)):
+                self._readers[view[path].secret] |= readers(view, path)
+            gained = readers(view, path) - self._readers[view[path].secret]
+            safe = not gained or view[path].secret in resolved
+            doubt = _by_release(self, host, path) or (None if safe else self._excuse(host, path, gained))
+            self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
+            self._readers[view[path].secret] |= gained
+
+    def _excuse(self, host: Host, path: str, gained: set[int]) -> str | None:
+        if self._both_take_effect(host, path):
+            return "a directory's new rights and a concurrent change in it both take effect"
+        return None
+
+    def _both_take_effect(self, host: Host, path: str) -> bool:
+        """That doesn't hold for a directory that two hosts have made."""
+        disk = self.record.disks[host.number]
+        above = [disk.shown[one] for one in ancestors(path) if one in disk.shown]
+        writes = [disk.shown[path]] if path in disk.shown else []
+        writes = writes or [act for act in self.record.acts if act.after and act.after.secret == disk.view[path].secret]
+        acts = (act for one in ancestors(path) for act in self.record.by_path[one])
+        changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
+        # Of equal acts, the record takes the earliest for the one that has arrived. It may have been a later one.
+        equal = [act for act in changed if (one := disk.shown.get(act.path)) and act.follows(one)]
+        equal = [act for act in equal if act.after == disk.view.get(act.path)]
+        if any(one.is_concurrent(write) for one in equal for write in writes):
+            return True
+        return any(one.is_concurrent(other) for one in changed if disk.arrived & one.bit for other in (*above, *writes))
