@@ -15,7 +15,7 @@ from tests.rig.simulated_segment import Rules
 
 from .disk import State, ancestors, is_copy, is_stashed
 from .kernel import SECOND, START
-from .permissions import grants, is_merge
+from .permissions import is_merge
 from .record import DESTROYED, Act, Change, Record, same_content, same_file
 
 if TYPE_CHECKING:
@@ -269,7 +269,6 @@ class Outcome(Judge):
     def _explains(self, act: Act, state: State) -> bool:
         """Whether a state is an act's, or has its content and merged rights."""
         is_same = same_content(state, act.after) and state.mtime_ns == act.after.mtime_ns
-        is_same &= grants(state) <= grants(act.after) and (state.uid, state.gid) == (act.after.uid, act.after.gid)
         return state == act.after or (is_same and is_merge(state, self.record.rights_sources(act)))
 
     def _doubt(self, replacers: list[Act]) -> str | None:

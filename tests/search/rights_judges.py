@@ -165,6 +165,15 @@ def _has_kind(view: View, act: Act) -> bool:
     return act.path in view and view[act.path].kind == act.after.kind
 
 
+def _replaces_rights(act: Act) -> bool:
+    """Whether an act gives a path another inode, with other rights."""
+    return not act.in_place and not (act.before and act.after and act.before.rights == act.after.rights)
+
+
+def _leads_to(act: Act, later: Act) -> bool:
+    return act is later or later.follows(act)
+
+
 def _heads(acts: list[Act]) -> list[Act]:
     return [act for act in acts if not any(other.follows(act) for other in acts)]
 
@@ -229,9 +238,22 @@ class Disclosure(Judge):
             self._readers[view[path].secret] |= gained
 
     def _excuse(self, host: Host, path: str, gained: set[int]) -> str | None:
+        if self._has_concurrent_grant(host, path, gained):
+            return "a file's new rights and a concurrent change of it both take effect"
         if self._both_take_effect(host, path):
             return "a directory's new rights and a concurrent change in it both take effect"
         return None
+
+    def _has_concurrent_grant(self, host: Host, path: str, gained: set[int]) -> bool:
+        """Whether the users come in by a change of the file's rights, and neither side has replaced it with others."""
+        state, acts = self.record.disks[host.number].view[path], self.record.by_path[path]
+        writes = [act for act in acts if act.after and act.after.secret == state.secret]
+        for write in (act for act in writes if not gained <= admitted(act.after)):
+            for grant in (act for act in acts if act.is_of_rights and act.is_concurrent(write)):
+                apart = (one for one in acts if _leads_to(one, write) != _leads_to(one, grant))
+                if not any(map(_replaces_rights, apart)):
+                    return True
+        return False
 
     def _both_take_effect(self, host: Host, path: str) -> bool:
         """That doesn't hold for a directory that two hosts have made."""
