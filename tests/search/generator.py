@@ -88,7 +88,7 @@ _ACL_OPTIONS = (
     *("-m u:{0}:rX", "-m u:{0}:rX,d:u:{0}:rX") * 2,
     *("-m g:{0}:rX", "-m u:{0}:rwX", "-m u:{0}:-", "-m d:u:{0}:rX", "-x u:{0}", "-x u:{0},d:u:{0}", "-b", "-k"),
 )
-_SITES = 0.12
+_SITES = 0.15
 """The share of scenarios with an episode of `_on_a_site`."""
 _RACES = 0.3
 """The share of scenarios in which changes race with scans and commits. A random gap seldom hits one."""
@@ -264,6 +264,14 @@ def _on_a_site(scenario: Scenario, rng: Random) -> Scenario:
     log = Operation("log", other, "d/log", n=rng.randint(3, 8), ms=rng.choice((20, 100, 700)))
     edit = Operation(rng.choice(("append", "save", "remove")), other, "d/f")
     episode = [rng.choice((log, log, edit, change(other))), change(host)]
+    if rng.random() < 0.2:  # a host joins with a file of its own, in a directory that the cluster may have opened
+        own, mode = rng.choice(("d/own", "d/s/own")), rng.choice(("750", "750", "700"))
+        joiner = Operation(
+            "reinstall", max(other, 1), own, mode, rng.randrange(2), ms=300, after_ms=rng.choice(_GAPS_MS)
+        )
+        episode = [change(0), joiner]
+    if rng.random() < 0.3:  # without other faults, more is promised
+        return Scenario(scenario.seed, scenario.hosts, tuple(initial), tuple(episode), aside=scenario.aside)
     at = rng.choice((0, rng.randrange(len(scenario.operations) + 1)))
     operations = (*scenario.operations[:at], *episode, *scenario.operations[at:])
     return replace(scenario, initial=(*scenario.initial, *initial), operations=operations)

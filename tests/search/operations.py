@@ -22,6 +22,7 @@ from . import busy_tree, disk, kernel
 from .host import CURRENT, Host
 from .judges import MASS, UNDONE
 from .kernel import SECOND
+from .permissions import USERS
 from .record import ERASED, ROLLED_BACK, Knowledge
 from .scenario import Operation
 from .users import User
@@ -423,6 +424,7 @@ class Faults:
         """Replace the host by a new one, which is invited. Host 0 stays, so that the cluster goes on.
 
         ``n``: 1: its tree is seeded from host 0 first. ``path``: it has a file of its own there.
+        ``other``: the octal mode of that file's directory, which then has the first user's group.
         """
         host, world = self._host, self._world
         if host.number == 0:
@@ -438,6 +440,10 @@ class Faults:
             first = len(world.record.acts) - (not op.n)
             if op.path:
                 act_at_once(host, Operation("write", path=op.path))
+            if op.other:
+                directory = disk.ancestors(op.path)[-1]
+                act_at_once(host, Operation("chown", path=directory, other="group", n=USERS[0]))
+                act_at_once(host, Operation("chmod", path=directory, n=int(op.other, 8)))
             world.record.found.update(world.record.acts[first:])
 
     async def clone(self, op: Operation) -> None:

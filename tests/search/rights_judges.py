@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from .disk import State, View, ancestors, is_copy, is_stashed
 from .judges import CHANGED_WHILE_STAGED, LINGERS, RELEASE, Case, Judge, lingers_for_a_file
+from .kernel import SECOND
 from .permissions import admitted, always_admitted, grants, intersection, is_merge, is_withheld, readers, union
 from .record import Act, Change, same_content, same_file
 
@@ -110,6 +111,42 @@ class Access(Judge):
         """If not, a removal may have hidden it from all scans, and a directory that comes back lacks it."""
         is_removed = any(one.after is None or one.after.kind != "dir" for one in self.record.replacers(act))
         return act.after.kind != "dir" or not is_removed or self.world.was_everywhere(act, self.world.now)
+
+
+class Prompt(Judge):
+    """On a fast and faultless cluster, new rights are on all hosts within seconds, whatever files are open there."""
+
+    name = "prompt"
+    _LIMIT = 2 * SECOND
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._arrivals: dict[tuple[int, Act], int] = {}
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        for path, _, after in changes:
+            for act in self.record.by_path[path]:
+                if act.is_of_rights and after is not None and after.rights == act.after.rights:
+                    self._arrivals.setdefault((host.number, act), self.world.now)
+
+    def converged(self) -> None:
+        world, scenario = self.world, self.world.scenario
+        is_slow = scenario.loss or scenario.slow_jobs or scenario.rate_mbit or scenario.hashing_ms or scenario.released
+        if is_slow or any(one.kind != "open" for one in world.troubles) or world.commanded_at:
+            return
+        for act in filter(self._is_undisputed, self.record.acts):
+            times = [
+                self._arrivals.get((host.number, act), world.now) for host in world.hosts if host.number != act.host
+            ]
+            self.check(max(times) - act.time < self._LIMIT, f"{act} has taken {(max(times) - act.time) / SECOND:.1f} s")
+
+    def _is_undisputed(self, act: Act) -> bool:
+        """Whether an act changes rights, and since the start users have only written in place there and above it."""
+        if not act.is_of_rights or act.time < self.world.began or is_copy(act.path):
+            return False
+        places = (act.path, *ancestors(act.path))
+        others = [one for path in places for one in self.record.by_path[path] if one.time >= self.world.began]
+        return all(one.in_place and (one is act or one.path != act.path or not one.is_of_rights) for one in others)
 
 
 class Merge(Judge):
@@ -240,7 +277,7 @@ class Disclosure(Judge):
     def _excuse(self, host: Host, path: str, gained: set[int]) -> str | None:
         if self._has_concurrent_grant(host, path, gained):
             return "a file's new rights and a concurrent change of it both take effect"
-        if self._both_take_effect(host, path):
+        if not host.excludes(path) and self._both_take_effect(host, path):
             return "a directory's new rights and a concurrent change in it both take effect"
         return None
 
@@ -263,6 +300,8 @@ class Disclosure(Judge):
         writes = writes or [act for act in self.record.acts if act.after and act.after.secret == disk.view[path].secret]
         acts = (act for one in ancestors(path) for act in self.record.by_path[one])
         changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
+        if writes and self.record.found.issuperset(writes):  # a joining host withholds what was opened before it came
+            changed = [act for act in changed if not self.world.was_everywhere(act, writes[0].time)]
         # Of equal acts, the record takes the earliest for the one that has arrived. It may have been a later one.
         equal = [act for act in changed if (one := disk.shown.get(act.path)) and act.follows(one)]
         equal = [act for act in equal if act.after == disk.view.get(act.path)]

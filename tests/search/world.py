@@ -128,12 +128,8 @@ class World:
         self.cost = judges.Cost(self)
         others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome, judges.Together
         self.judges = [*(judge(self) for judge in others), self.true_words, self._wire, self.cost]
-        self.judges += [
-            rights_judges.Given(self),
-            rights_judges.Access(self),
-            rights_judges.Merge(self),
-            self._disclosure,
-        ]
+        of_rights = rights_judges.Given, rights_judges.Access, rights_judges.Prompt, rights_judges.Merge
+        self.judges += [*(judge(self) for judge in of_rights), self._disclosure]
         self.space, self.mounts = resource_judges.Space(self), resource_judges.Mounts(self)
         self.cards = resource_judges.Cards(self)
         self.judges += [resource_judges.Retention(self), resource_judges.Copies(self), self.mounts]
