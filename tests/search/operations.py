@@ -438,12 +438,13 @@ class Faults:
                 self._replaced(Knowledge(), ERASED)
                 world.record.may_count_as_new(host.number, world.now, [""], "the root of a new host")
             first = len(world.record.acts) - (not op.n)
-            if op.path:
-                act_at_once(host, Operation("write", path=op.path))
             if op.other:
                 directory = disk.ancestors(op.path)[-1]
+                act_at_once(host, Operation("mkdir", path=directory))
                 act_at_once(host, Operation("chown", path=directory, other="group", n=USERS[0]))
                 act_at_once(host, Operation("chmod", path=directory, n=int(op.other, 8)))
+            if op.path:
+                act_at_once(host, Operation("write", path=op.path))
             world.record.found.update(world.record.acts[first:])
 
     async def clone(self, op: Operation) -> None:

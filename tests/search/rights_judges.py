@@ -8,7 +8,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from .disk import State, View, ancestors, is_copy, is_stashed
-from .judges import CHANGED_WHILE_STAGED, LINGERS, RELEASE, Case, Judge, lingers_for_a_file
+from .judges import CHANGED_WHILE_STAGED, LINGERS, NOT_JOINED, RELEASE, Case, Judge, lingers_for_a_file
 from .kernel import SECOND
 from .permissions import admitted, always_admitted, grants, intersection, is_merge, is_withheld, readers, union
 from .record import Act, Change, same_content, same_file
@@ -300,7 +300,9 @@ class Disclosure(Judge):
         writes = writes or [act for act in self.record.acts if act.after and act.after.secret == disk.view[path].secret]
         acts = (act for one in ancestors(path) for act in self.record.by_path[one])
         changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
-        if writes and self.record.found.issuperset(writes):  # a joining host withholds what was opened before it came
+        changed = [act for act in changed if self.record.void.get(act) != NOT_JOINED]
+        if writes and all(self.record.void.get(act) == NOT_JOINED for act in writes):
+            # A joining host knows which directories were opened before it came.
             changed = [act for act in changed if not self.world.was_everywhere(act, writes[0].time)]
         # Of equal acts, the record takes the earliest for the one that has arrived. It may have been a later one.
         equal = [act for act in changed if (one := disk.shown.get(act.path)) and act.follows(one)]
