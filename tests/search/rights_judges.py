@@ -59,11 +59,14 @@ class Given(Judge):
                 doubt = _by_release(self, host, path) or (None if holds else _by_accident(self, path, after))
                 self.check(holds, f"{host.name} has {path or '.'} = {after}, with rights that no user gave", doubt)
 
-    def _is_given(self, path: str, state: State) -> bool:
-        acts = self.record.by_path[path]
+    def _acts_of(self, path: str) -> list[Act]:
+        """The acts at a path, and those of the file whose copy it is."""
         if is_copy(path):
-            acts = [act for act in self.record.acts if same_file(path, act.path)]
-        acts = [act for act in acts if act.after is not None and act.after.kind == state.kind]
+            return [act for act in self.record.acts if same_file(path, act.path)]
+        return self.record.by_path[path]
+
+    def _is_given(self, path: str, state: State) -> bool:
+        acts = [act for act in self._acts_of(path) if act.after is not None and act.after.kind == state.kind]
         if any(act.after.rights == state.rights for act in acts):
             return True
         return any(is_merge(state, self.record.rights_sources(act)) for act in acts)
@@ -71,9 +74,11 @@ class Given(Judge):
     def _note_withheld(self, host: Host, path: str, before: State | None, after: State) -> bool:
         """Whether a change is that exception. If so, the record counts the result as given."""
         record, disk = self.record, self.record.disks[host.number]
+        own = [act for act in self._acts_of(path) if disk.arrived & act.bit and same_content(act.after, after)]
         if not same_content(before, after):
-            return False
-        own = [act for act in record.by_path[path] if disk.arrived & act.bit and same_content(act.after, before)]
+            if not (own and is_copy(path)):
+                return False
+            before = own[-1].after
         unknown = [act for act in own if act in record.void or host.joining or host.in_doubt or host.excludes(path)]
         for directory in ancestors(path) if unknown else ():
             acts = [act for act in record.by_path[directory] if act.after is not None and act.after.kind == "dir"]
