@@ -179,16 +179,15 @@ class Merge(Judge):
                 self.check_all((holds, f"{path or '.'} {fault}", doubt or excuse) for holds, fault, excuse in cases)
 
     def _of_content(self, view: View, base: Act, edits: list[Act]) -> Iterator[Case]:
-        if edits and len({act.host for act in edits}) == 1:
+        if edits and not _has_conflict(edits):
             state = view[base.path]
             yield same_content(state, edits[-1].after), f"is {state}, not {edits[-1]}", None
             contents = {act.after.content for act in (base, *edits)}
-            earlier = (act for act in self.record.by_path[base.path] if act.number < base.number)
-            is_first = not any(one.is_concurrent(other) for one, other in combinations(earlier, 2))
+            is_first = not _has_conflict(act for act in self.record.by_path[base.path] if act.number < base.number)
             copies = [
                 one for one in view if is_copy(one) and same_file(one, base.path) and view[one].content in contents
             ]
-            yield not (copies and is_first), f"has the copy {copies[:1]}, although only one host has edited it", None
+            yield not (copies and is_first), f"has the copy {copies[:1]}, although no edits were concurrent", None
 
     def _doubt(self, path: str, acts: list[Act]) -> str | None:
         releases = (self.by_release(self.world.began, host) for host in self.world.scenario.released)
@@ -216,6 +215,10 @@ def _leads_to(act: Act, later: Act) -> bool:
     return act is later or later.follows(act)
 
 
+def _has_conflict(acts: Iterable[Act]) -> bool:
+    return any(one.is_concurrent(other) for one, other in combinations(acts, 2))
+
+
 def _heads(acts: list[Act]) -> list[Act]:
     return [act for act in acts if not any(other.follows(act) for other in acts)]
 
@@ -227,7 +230,7 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
         yield getattr(state, field) in wanted, f"is {state}, and users have given it the {field} {wanted}", None
     setters = [act for act in rivals if grants(act.before) != grants(act.after)] or [base]
     heads, found = _heads(setters), grants(state)
-    if not any(one.is_concurrent(other) for one, other in combinations(setters, 2)):
+    if not _has_conflict(setters):
         yield found == grants(heads[0].after), f"is {state}, without the permissions of {heads[0]}", None
         return
     states = [act.after for act in setters]
