@@ -317,4 +317,6 @@ class Disclosure(Judge):
         equal = [act for act in equal if act.after == disk.view.get(act.path)]
         if any(one.is_concurrent(write) for one in equal for write in writes):
             return True
-        return any(one.is_concurrent(other) for one in changed if disk.arrived & one.bit for other in (*above, *writes))
+        # A directory with merged rights shows no act.
+        applied = [act for act in changed if disk.arrived & act.bit or act.path not in disk.shown]
+        return any(one.is_concurrent(other) for one in applied for other in (*above, *writes))
