@@ -283,11 +283,50 @@ class Disclosure(Judge):
             self._readers[view[path].secret] |= gained
 
     def _excuse(self, host: Host, path: str, gained: set[int]) -> str | None:
+        if path in host.open_paths() and self.record.disks[host.number].view[path] not in self._heads_at(path):
+            return "a file that is open on the receiver holds up no opening"
+        if self._is_handed_over(host, path, gained):
+            return "a change that both admits and shuts out users comes after the files that it waits for"
+        if self._has_rival_owners(path, gained):
+            return "two hosts have given a directory to different users, and one of them gets all in it"
         if self._has_concurrent_grant(host, path, gained):
             return "a file's new rights and a concurrent change of it both take effect"
         if not host.excludes(path) and self._both_take_effect(host, path):
             return "a directory's new rights and a concurrent change in it both take effect"
         return None
+
+    def _heads_at(self, path: str) -> list[State | None]:
+        return [act.after for act in _heads(self.record.by_path[path])]
+
+    def _is_handed_over(self, host: Host, path: str, gained: set[int]) -> bool:
+        """Whether a file arrives before a change above it that shuts these users out, but also admits others.
+
+        It must replace a file, or the change must wait for a rename or a link.
+        """
+        disk, acts = self.record.disks[host.number], self.record.by_path[path]
+        writes = [act for act in acts if act.after and act.after.secret == disk.view[path].secret]
+        for directory in ancestors(path):
+            old = admitted(disk.view[directory])
+            for change in self.record.by_path[directory]:
+                if disk.arrived & change.bit or change.after is None or change.after.kind != "dir":
+                    continue
+                new = admitted(change.after)
+                if new - old and gained <= old - new and any(write.follows(change) for write in writes):
+                    below = (act for act in self.record.acts if directory in ancestors(act.path))
+                    waits = any((act.is_pointer or act.moved) and not disk.arrived & act.bit for act in below)
+                    if waits or any(write.follows(act) and act.after for write in writes for act in acts):
+                        return True
+        return False
+
+    def _has_rival_owners(self, path: str, gained: set[int]) -> bool:
+        """Whether two hosts have concurrently given a directory above different owners, of whom these users are."""
+        for directory in ancestors(path):
+            acts = (act for act in self.record.by_path[directory] if act.after and act.after.kind == "dir")
+            for one, other in combinations(acts, 2):
+                owners = {one.after.uid, one.after.gid} ^ {other.after.uid, other.after.gid}
+                if one.is_concurrent(other) and gained <= owners:
+                    return True
+        return False
 
     def _has_concurrent_grant(self, host: Host, path: str, gained: set[int]) -> bool:
         """Whether the users come in by a change of the file's rights, and neither side has replaced it with others."""
