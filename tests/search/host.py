@@ -292,6 +292,7 @@ class Host:
         self._races: dict[int, trio.Event] = {}
         """By the number of a job's step: what the operations wait for that are to race with it."""
         self.exclude = "".join(world.scenario.excludes[number : number + 1]).split()
+        self._past_excludes: list[list[str]] = []
         self.configure(invited=False)
 
     @property
@@ -305,6 +306,10 @@ class Host:
 
     def excludes(self, path: str) -> bool:
         return bool(self.exclude) and ExcludeRules(self.exclude)(TreePath(os.fsencode(path)))
+
+    def has_excluded(self, path: str) -> bool:
+        """Whether it has ever excluded a path."""
+        return any(ExcludeRules(patterns)(TreePath(os.fsencode(path))) for patterns in self._past_excludes)
 
     def open_paths(self) -> set[str]:
         """The paths of the files that users' programs have open."""
@@ -325,6 +330,7 @@ class Host:
         if self.world.scenario.max_conflicts:
             tree["max_conflicts"] = self.world.scenario.max_conflicts
         if self.exclude:
+            self._past_excludes.append(self.exclude)
             tree["exclude"] = self.exclude
         if has_names(self.world.scenario):
             tree["owners"] = "name"

@@ -71,6 +71,11 @@ class Given(Judge):
             return True
         return any(is_merge(state, self.record.rights_sources(act)) for act in acts)
 
+    def _is_opened_blindly(self, path: str) -> bool:
+        """Whether a host that excludes a path has changed a directory above it."""
+        above = (act for directory in ancestors(path) for act in self.record.by_path[directory])
+        return any(self.world.hosts[act.host].has_excluded(path) for act in above)
+
     def _note_withheld(self, host: Host, path: str, before: State | None, after: State) -> bool:
         """Whether a change is that exception. If so, the record counts the result as given."""
         record, disk = self.record, self.record.disks[host.number]
@@ -79,7 +84,8 @@ class Given(Judge):
             if not (own and is_copy(path)):
                 return False
             before = own[-1].after
-        unknown = [act for act in own if act in record.void or host.joining or host.in_doubt or host.excludes(path)]
+        is_unknown = host.joining or host.in_doubt or host.has_excluded(path) or self._is_opened_blindly(path)
+        unknown = [act for act in own if is_unknown or act in record.void]
         for directory in ancestors(path) if unknown else ():
             acts = [act for act in record.by_path[directory] if act.after is not None and act.after.kind == "dir"]
             opened = set().union(*(admitted(act.after) for act in acts if act.host != host.number))
@@ -351,6 +357,10 @@ class Disclosure(Judge):
         if writes and all(self.record.void.get(act) == NOT_JOINED for act in writes):
             # A joining host knows which directories were opened before it came.
             changed = [act for act in changed if not self.world.was_everywhere(act, writes[0].time)]
+        for write in writes:  # what a partial host excludes never reaches it, however old it is
+            blind = (act for act in changed if self.world.hosts[act.host].excludes(path))
+            late = [act for act in blind if self.world.had_before(host, write, act.time)]
+            changed = [act for act in changed if act not in late]
         # Of equal acts, the record takes the earliest for the one that has arrived. It may have been a later one.
         equal = [act for act in changed if (one := disk.shown.get(act.path)) and act.follows(one)]
         equal = [act for act in equal if act.after == disk.view.get(act.path)]
