@@ -55,7 +55,8 @@ class Given(Judge):
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         for path, before, after in changes:
             if after is not None and not is_stashed(path):
-                holds = self._is_given(path, after) or self._note_withheld(host, path, before, after)
+                is_own = host.excludes(path)  # no version arrives there, and so no merge
+                holds = (not is_own and self._is_given(path, after)) or self._note_withheld(host, path, before, after)
                 doubt = _by_release(self, host, path) or (None if holds else _by_accident(self, path, after))
                 self.check(holds, f"{host.name} has {path or '.'} = {after}, with rights that no user gave", doubt)
 

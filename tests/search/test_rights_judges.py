@@ -30,7 +30,7 @@ def faults_of(judge, changes, result):
     disk = SimpleNamespace(changed_while_staged=set())
     hosts = [SimpleNamespace(number=n, name=f"h{n}", disk=disk, was_released=lambda _: False) for n in range(2)]
     for host in hosts:
-        vars(host).update(joining=False, in_doubt=False, has_excluded=lambda _: False)
+        vars(host).update(joining=False, in_doubt=False, excludes=lambda _: False, has_excluded=lambda _: False)
     counters = {name: Counter() for name in ("exempt", "excused", "judged")}
     world = SimpleNamespace(record=record, hosts=hosts, scenario=Scenario(0), began=0, now=3, **counters)
     world.fail, world.merged_by_release = lambda _, fault: faults.append(fault), set()
