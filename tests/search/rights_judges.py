@@ -43,6 +43,13 @@ def _by_accident(judge: Judge, path: str, state: State) -> str | None:
     return LINGERS if lingers_for_a_file(judge.record, path, state) else None
 
 
+def _may_be_unknown(world: World, host: Host, act: Act) -> bool:
+    """Whether a host that opens a directory may be unable to know what an act has put below it on this host."""
+    above = (world.hosts[one.host] for path in ancestors(act.path) for one in world.record.by_path[path])
+    is_excluded = any(one.has_excluded(act.path) for one in (host, *above))
+    return is_excluded or host.joining or host.in_doubt or act in world.record.void
+
+
 class Given(Judge):
     """Each owner, mode and ACL that an agent sets is one that a user gave that path, or a merge of concurrent ones.
 
@@ -72,11 +79,6 @@ class Given(Judge):
             return True
         return any(is_merge(state, self.record.rights_sources(act)) for act in acts)
 
-    def _is_opened_blindly(self, path: str) -> bool:
-        """Whether a host that excludes a path has changed a directory above it."""
-        above = (act for directory in ancestors(path) for act in self.record.by_path[directory])
-        return any(self.world.hosts[act.host].has_excluded(path) for act in above)
-
     def _note_withheld(self, host: Host, path: str, before: State | None, after: State) -> bool:
         """Whether a change is that exception. If so, the record counts the result as given."""
         record, disk = self.record, self.record.disks[host.number]
@@ -85,8 +87,7 @@ class Given(Judge):
             if not (own and is_copy(path)):
                 return False
             before = own[-1].after
-        is_unknown = host.joining or host.in_doubt or host.has_excluded(path) or self._is_opened_blindly(path)
-        unknown = [act for act in own if is_unknown or act in record.void]
+        unknown = [act for act in own if _may_be_unknown(self.world, host, act)]
         for directory in ancestors(path) if unknown else ():
             acts = [act for act in record.by_path[directory] if act.after is not None and act.after.kind == "dir"]
             opened = set().union(*(admitted(act.after) for act in acts if act.host != host.number))
@@ -290,7 +291,11 @@ class Disclosure(Judge):
             self._readers[view[path].secret] |= gained
 
     def _excuse(self, host: Host, path: str, gained: set[int]) -> str | None:
-        if path in host.open_paths() and self.record.disks[host.number].view[path] not in self._heads_at(path):
+        state = self.record.disks[host.number].view[path]
+        writes = (act for act in self.record.acts if same_content(act.after, state) and same_file(path, act.path))
+        if gained == {state.uid} and any(_may_be_unknown(self.world, host, act) for act in writes):
+            return "the owner of a file that the opener could not know is not locked out"
+        if path in host.open_paths() and state not in self._heads_at(path):
             return "a file that is open on the receiver holds up no opening"
         if self._is_handed_over(host, path, gained):
             return "a change that both admits and shuts out users comes after the files that it waits for"
