@@ -28,7 +28,7 @@ class Act:
     moved: bool
     """Whether the inode came from another path, or went to one."""
     in_place: bool = False
-    """Whether the path has kept its inode."""
+    """Whether a user has changed the inode at the path, and not replaced it."""
 
     @property
     def bit(self) -> int:

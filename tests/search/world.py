@@ -187,7 +187,8 @@ class World:
         moved |= {path for path, inode in before.items() if inode in came and path not in after}
         kept = {path for path, inode in after.items() if before.get(path) == inode}
         relinked = {path for path in kept if after[path] in left or after[path] in came}
-        acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved, relinked, kept)
+        in_place = set() if by_command else kept  # a restore sets all attributes, as a replacement does
+        acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved, relinked, in_place)
         if moved and not self._is_watched(host, acts, before):
             self.unwatched.update(act for act in acts if act.moved)
         self._note_inodes(host, before)
