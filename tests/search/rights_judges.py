@@ -171,6 +171,7 @@ class Merge(Judge):
     """
 
     name = "merge"
+    _FIRST_SCAN = 5 * SECOND
 
     def converged(self) -> None:
         view = self.record.disks[0].view
@@ -199,7 +200,14 @@ class Merge(Judge):
 
     def _doubt(self, path: str, acts: list[Act]) -> str | None:
         releases = (self.by_release(self.world.began, host) for host in self.world.scenario.released)
-        return next(filter(None, (*map(self.record.void.get, acts), *releases)), None)
+        inodes = ("a host's disk was replaced just before, so its index knows no inode" for _ in self._unindexed(acts))
+        return next(filter(None, (*map(self.record.void.get, acts), *releases, *inodes)), None)
+
+    def _unindexed(self, acts: list[Act]) -> Iterator[Act]:
+        """The changes of rights that may have come before the first scan of a new disk."""
+        for one in self.world.troubles:
+            own = (act for act in acts if act.is_of_rights and act.host == one.host.number and one.kind == "replaced")
+            yield from (act for act in own if 0 <= act.time - one.start < self._FIRST_SCAN)
 
 
 def _last_conflict(acts: list[Act]) -> tuple[Act | None, list[Act]]:

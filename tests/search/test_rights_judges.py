@@ -32,7 +32,7 @@ def faults_of(judge, changes, result):
     for host in hosts:
         vars(host).update(joining=False, in_doubt=False, excludes=lambda _: False, has_excluded=lambda _: False)
     counters = {name: Counter() for name in ("exempt", "excused", "judged")}
-    world = SimpleNamespace(record=record, hosts=hosts, scenario=Scenario(0), began=0, now=3, **counters)
+    world = SimpleNamespace(record=record, hosts=hosts, scenario=Scenario(0), began=0, now=3, troubles=[], **counters)
     world.fail, world.merged_by_release = lambda _, fault: faults.append(fault), set()
     record.user_changed(0, 1, {"f": FILE}, set(), set())
     record.agent_changed(1, {"f": FILE})
