@@ -115,6 +115,8 @@ class SimulatedWorker:
         self._process.timeline.at(self._process.timeline.now, guarded)
 
     async def run(self, job: Callable[[], T]) -> T:
+        if self.closed:
+            raise self._ending("the agent ends")
         return await self._begin(job, IN_REQUEST.get())()
 
     def begin(self, job: Callable[[], T]) -> Callable[[], Awaitable[T]]:
