@@ -264,12 +264,12 @@ def _on_a_site(scenario: Scenario, rng: Random) -> Scenario:
     log = Operation("log", other, "d/log", n=rng.randint(3, 8), ms=rng.choice((20, 100, 700)))
     edit = Operation(rng.choice(("append", "save", "remove")), other, "d/f")
     episode = [rng.choice((log, log, edit, change(other))), change(host)]
-    if rng.random() < 0.2:  # a host joins with a file of its own, in a directory that the cluster may have opened
+    if rng.random() < 0.3:  # a host joins with a file of its own, in a directory that the cluster may have opened
         own, mode = rng.choice(("d/own", "d/s/own")), rng.choice(("750", "750", "700"))
         joiner = Operation(
             "reinstall", max(other, 1), own, mode, rng.randrange(2), ms=300, after_ms=rng.choice(_GAPS_MS)
         )
-        episode = [change(0), joiner]
+        episode = [rng.choice((change(0), Operation("chmod_all", path=top, n=0o755))), joiner]
     if rng.random() < 0.3:  # without other faults, more is promised
         return Scenario(scenario.seed, scenario.hosts, tuple(initial), tuple(episode), aside=scenario.aside)
     at = rng.choice((0, rng.randrange(len(scenario.operations) + 1)))

@@ -342,6 +342,7 @@ class Disclosure(Judge):
         """Whether two hosts have concurrently given a directory above different owners, of whom these users are."""
         for directory in ancestors(path):
             acts = (act for act in self.record.by_path[directory] if act.after and act.after.kind == "dir")
+            acts = (act for act in acts if act not in self.record.found)
             for one, other in combinations(acts, 2):
                 owners = {one.after.uid, one.after.gid} ^ {other.after.uid, other.after.gid}
                 if one.is_concurrent(other) and gained <= owners:
@@ -359,6 +360,10 @@ class Disclosure(Judge):
                     return True
         return False
 
+    def _comes_after_join(self, act: Act, host: Host) -> bool:
+        """Whether a host had joined before it got an act. Until then, no other host could know its files."""
+        return host.joined_at is not None and not self.world.had_before(host, act, host.joined_at + 1)
+
     def _both_take_effect(self, host: Host, path: str) -> bool:
         """That doesn't hold for a directory that two hosts have made."""
         disk = self.record.disks[host.number]
@@ -368,9 +373,8 @@ class Disclosure(Judge):
         acts = (act for one in ancestors(path) for act in self.record.by_path[one])
         changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
         changed = [act for act in changed if self.record.void.get(act) != NOT_JOINED]
-        if writes and all(self.record.void.get(act) == NOT_JOINED for act in writes):
-            # A joining host knows which directories were opened before it came.
-            changed = [act for act in changed if not self.world.was_everywhere(act, writes[0].time)]
+        for write in writes if all(self.record.void.get(act) == NOT_JOINED for act in writes) else ():
+            changed = [act for act in changed if self._comes_after_join(act, self.world.hosts[write.host])]
         for write in writes:  # what a partial host excludes never reaches it, however old it is
             blind = (act for act in changed if self.world.hosts[act.host].excludes(path))
             late = [act for act in blind if self.world.had_before(host, write, act.time)]
