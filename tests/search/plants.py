@@ -68,6 +68,22 @@ PLANTS = {
             ),
         ),
     ),
+    "unconfined": Plant(
+        "a joining host's files keep their modes when their directory is opened",
+        ("disclosure",),
+        (Edit("l2sync/node/batches/confinement.py", "plan.take(narrower)", "pass"),),
+    ),
+    "early-opening": Plant(
+        "a directory opens before its writer's removals in it have arrived",
+        ("disclosure",),
+        (
+            Edit(
+                "l2sync/node/batches/opening_gate.py",
+                "admitted = _without_blocked(check, batch, admitted, plan, now)",
+                "pass",
+            ),
+        ),
+    ),
     "skipped-grace": Plant(
         "a user's lock has no grace if its holder vanishes during a batch, as in 0.2.0",
         ("locks",),
