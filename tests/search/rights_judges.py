@@ -196,7 +196,10 @@ class Merge(Judge):
             copies = [
                 one for one in view if is_copy(one) and same_file(one, base.path) and view[one].content in contents
             ]
-            yield not (copies and is_first), f"has the copy {copies[:1]}, although no edits were concurrent", None
+            new = [host for host in self.world.hosts if copies and self.world.troubled(host, 0, "replaced")]
+            is_brought = copies and all(any(f".conflict-{host.name}-" in one for host in new) for one in copies)
+            excuse = "a host with a new disk has brought an old version along" if is_brought else None
+            yield not (copies and is_first), f"has the copy {copies[:1]}, although no edits were concurrent", excuse
 
     def _doubt(self, path: str, acts: list[Act]) -> str | None:
         releases = (self.by_release(self.world.began, host) for host in self.world.scenario.released)
