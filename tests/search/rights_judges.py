@@ -118,6 +118,8 @@ class Access(Judge):
                 sources = [state for act in current for state in self.record.rights_sources(act)]
                 refused = always_admitted(sources) - admitted(after)
                 doubt = _by_release(self, host, path) or (_by_accident(self, path, after) if refused else None)
+                if after.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
+                    doubt = doubt or self.by_release_at(self.world.began, path)
                 self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
 
     def _was_sent(self, act: Act) -> bool:
