@@ -79,7 +79,7 @@ PLANTS = {
         (
             Edit(
                 "l2sync/node/batches/opening_gate.py",
-                "admitted = _without_blocked(check, batch, admitted, plan, now)",
+                "admitted = _without_blocked(checks, batch, admitted, plan, now)",
                 "pass",
             ),
         ),
