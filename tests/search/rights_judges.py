@@ -306,7 +306,11 @@ class Disclosure(Judge):
     def _excuse(self, host: Host, path: str, gained: set[int]) -> str | None:
         state = self.record.disks[host.number].view[path]
         writes = (act for act in self.record.acts if same_content(act.after, state) and same_file(path, act.path))
-        if gained == {state.uid} and any(_may_be_unknown(self.world, host, act) for act in writes):
+        view = self.record.disks[host.number].view
+        confined = (one for one in ancestors(path) if any(map(self.record.withheld.get, self.record.by_path[one])))
+        if gained <= {state.uid, *(view[one].uid for one in confined)} and any(
+            _may_be_unknown(self.world, host, act) for act in writes
+        ):
             return "the owner of a file that the opener could not know is not locked out"
         if path in host.open_paths() and state not in self._heads_at(path):
             return "a file that is open on the receiver holds up no opening"
