@@ -91,6 +91,7 @@ def _may_be_unmarked_change(loser: Entry, winner: Entry) -> bool:
 def _with_changes(winner: Entry, loser: Entry, own: Changes, theirs: Changes) -> Entry:
     """The winner as if the loser's changes had been made to its inode, too."""
     (access, capability), (their_access, their_capability) = rights(winner), rights(loser)
+    own, theirs = _if_reclaimed(own, winner, loser), _if_reclaimed(theirs, loser, winner)
     if not (theirs.grant or theirs.revocation):
         pass
     elif not (own.grant or own.revocation):
@@ -110,6 +111,11 @@ def _with_changes(winner: Entry, loser: Entry, own: Changes, theirs: Changes) ->
         unseen_bits &= ~version.mode
     capability = capability if any(rights(version)[1] == capability for version in seen) else None
     return _with_capability(with_access(winner, access._replace(mode=access.mode & ~unseen_bits), loser), capability)
+
+
+def _if_reclaimed(changes: Changes, entry: Entry, other: Entry) -> Changes:
+    """A ``chown`` to root counts as a revocation, because the former owner may have made the other side's grant."""
+    return changes._replace(revocation=True) if changes.owner and entry.uid == 0 != other.uid else changes
 
 
 def _narrowed(entry: Entry, limit: Entry) -> Entry:

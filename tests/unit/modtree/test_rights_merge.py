@@ -65,6 +65,14 @@ def test_a_change_of_rights_and_a_write_both_take_effect(one, other, change, dat
     assert supersedes(result, chmod) and supersedes(result, write)
 
 
+@either_wins
+@either_kind
+def test_a_former_owners_grant_does_not_reach_what_root_has_reclaimed(one, other, kind):
+    base = created(kind=kind, mode=0o700, uid=BOB)
+    result, copies = resolved(changed(base, one, uid=0), changed(base, other, mode=0o777))
+    assert ((result.uid, result.mode), copies) == ((0, 0o700), ())
+
+
 @each_change
 def test_an_edit_with_an_older_time_beats_a_change_of_rights(change):
     write = changed(BASE, 1, b"new", mtime_ns=0)
