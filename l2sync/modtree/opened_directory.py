@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import stat
 
+from msgspec.structs import replace
+
 from .access import OPEN, Access, grants_more, opened_level
 from .acl import ACCESS_ACL
 from .entry import Entry, Kind, Observation
@@ -24,9 +26,14 @@ def is_closed(seen: Observation) -> bool:
 
 
 def opens(old: Observation | None, new: Observation | None) -> bool:
-    """Whether both are directories, and the new one lets a user search or list it whom the old one kept out."""
+    """Whether both are directories, and the new one lets a user search or list it whom the old one kept out.
+
+    If it is taken from users and given to root's group, that counts as a closing alone, so that nothing delays it.
+    """
     if old is None or new is None or not is_closed(old) or new.kind is not Kind.DIR:
         return False
+    if new.gid == 0 and not Access.of(new).acl and shows(new, old, None):
+        new = replace(new, mode=new.mode & ~stat.S_IRWXG)
     return shows(old, new, None)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from itertools import filterfalse
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import TreePath, covers
+from l2sync.modtree import Entry, TreePath, covers
 from l2sync.modtree.opened_directory import exposes, opens
 from l2sync.modtree.rights_version import as_confined
 from l2sync.node.base.context import Context
@@ -22,7 +22,8 @@ def confine(ctx: Context, shared: SharedTree, plan: MergePlan, unknown: Mapping[
         old, new = plan.standing(directory), plan.view(directory)
         if old is None or new is None or not opens(old, new):
             continue
-        for path in sorted({*paths, *_own_copies(shared, plan, directory)}):
+        staying = (path for path in paths if _dot(plan.view(path)) == _dot(plan.standing(path)))
+        for path in sorted({*staying, *_own_copies(shared, plan, directory)}):
             entry = plan.view(path)
             is_exposed = entry is not None and entry.version.dots and exposes(old, new, entry)
             if entry is not None and is_exposed and (narrower := as_confined(entry, old)) is not entry:
@@ -40,3 +41,7 @@ def _own_copies(shared: SharedTree, plan: MergePlan, directory: TreePath) -> lis
     planned = (path for copies in plan.conflict_copies.values() for path in copies)
     earlier = filterfalse(shared.may_send, shared.tree.conflicts)
     return [path for path in (*earlier, *planned) if covers(directory, path)]
+
+
+def _dot(entry: Entry | None) -> tuple[int, int] | None:
+    return None if entry is None else entry.dot

@@ -54,6 +54,8 @@ class OpeningCheck:
     """False once an opening waits for a pointer, which follows that content in turn."""
     unsent: set[TreePath] = field(default_factory=set)
     """The topmost paths that the peer lacks, because this node is joining or was away for too long."""
+    rivals: set[TreePath] = field(default_factory=set)
+    """The paths at which such a node has other content than the peer can send. That may win."""
     _differences: dict[TreePath, _Difference] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -88,6 +90,8 @@ class OpeningCheck:
             if is_compared and any(digests.get(path, b"")):
                 self._differences.setdefault(path, _Difference(digests[path]))
         self.unsent.update(path for path in found.lacking if not shared.may_send(path))
+        unreadable = (path for path in found.offer if not any(digests[path]) and not tree.has_children(path))
+        self.rivals.update(path for path in unreadable if not shared.may_send(path))
         return True
 
     def note_listed(self, batch: int, entries: PackedEntries) -> None:
@@ -99,6 +103,9 @@ class OpeningCheck:
             # A version that the next doesn't cover was provisional, and no node will ever include it.
             if known is not None and (known.theirs is None or not entry.version.covers(known.theirs.version)):
                 known.theirs = entry
+            mine = None if self.shared.may_send(entry.path) else self.shared.tree.get(entry.path)
+            if mine is not None and not mine.deleted and not mine.same_content(entry):
+                self.rivals.add(entry.path)
 
     def blockers(self, plan: MergePlan) -> dict[TreePath, TreePath]:
         """The openings that have to wait after this plan, each with a path below it that is the reason."""

@@ -13,10 +13,9 @@ from l2sync.frames import Digests
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, as_written, covers, merge, parent
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
-from l2sync.modtree.opened_directory import opens, relies_on, shows
+from l2sync.modtree.opened_directory import exposes, opens, relies_on, shows
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.modtree.rights_version import rights
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
@@ -225,9 +224,9 @@ def _relying(check: OpeningCheck, batch: IncomingBatch, entries: list[Entry], op
         closing = {path: closing[path] for path in closing.keys() & check.blockers(MergePlan(check.shared.tree))}
     for entry in sorted(entries, key=lambda entry: entry.path) if closing else ():
         mine, above = get(entry.path), (closing[top] for top in closing.keys() & ancestors(entry.path))
-        if mine is not None and mine.kind is entry.kind is Kind.FILE and rights(mine) == rights(entry):
-            continue  # else a log would hold up all pointers
-        is_shown = any(relies_on(new, mine, entry) and shows(new, old, entry) for new, old in above)
+        # The owner of a log may see its next line. Else that would hold up all pointers.
+        reaches = exposes if mine is not None and mine.kind is Kind.FILE and mine.uid == entry.uid else shows
+        is_shown = any(relies_on(new, mine, entry) and reaches(new, old, entry) for new, old in above)
         is_orphan = parent(entry.path) in relying and (mine is None or mine.deleted) and not entry.deleted
         if (is_shown or is_orphan) and not check.awaits(entry):
             relying.add(entry.path)
@@ -242,6 +241,8 @@ def _unknown_to_writer(check: OpeningCheck, opening: Entry) -> list[TreePath]:
         below = (entry for top in unsent for entry in shared.tree.entries(top))
         own = {entry.path for entry in below if shared.write_counter.is_own(entry.dot[0])}
         unsent = [path for path in own if parent(path) not in own]
+    rivals = (shared.tree.get(path) for path in check.rivals if covers(opening.path, path))
+    unsent += [entry.path for entry in rivals if entry is not None and shared.write_counter.is_own(entry.dot[0])]
     if mine is None or is_deliberate(mine, as_directory(opening)):
         return unsent
     return [*unsent, *hidden_from(shared, check.peer, opening.path)]
