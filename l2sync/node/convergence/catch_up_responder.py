@@ -103,7 +103,9 @@ class CatchUpResponder(Component):
         assert replay is not None
         for path in self._tombstone_gc.offerable(shared, paths, lacking):
             entry = shared.tree.get(path)
-            if entry is not None and (is_ordered(shared.tree, entry) or not replay.isdisjoint(ancestors(path))):
+            # The peer may have deferred a file that travels with pointers, so it has to be sent again with them.
+            follows = path in shared.unsent.pointers.in_flight or not replay.isdisjoint(ancestors(path))
+            if entry is not None and (follows or is_ordered(shared.tree, entry)):
                 replay.add(path)
             else:
                 ordinary.append(path)
