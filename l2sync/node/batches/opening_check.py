@@ -89,7 +89,7 @@ class OpeningCheck:
             is_compared = (self.is_behind or not is_unknown) and not (exclude(path) or shared.setup.exclude(path))
             if is_compared and any(digests.get(path, b"")):
                 self._differences.setdefault(path, _Difference(digests[path]))
-        self.unsent.update(path for path in found.lacking if not shared.may_send(path))
+        self.unsent.update(path for path in found.lacking if shared.joining or not shared.may_send(path))
         unreadable = (path for path in found.offer if not any(digests[path]) and not tree.has_children(path))
         self.rivals.update(path for path in unreadable if not shared.may_send(path))
         return True
