@@ -171,7 +171,8 @@ class Commands:
         with self._world.trouble(self._host, "pause"):
             await self._ask(requests.PauseQuery(self._host.named("")))
             await trio.sleep(op.ms / 1000)
-            await self.resume()
+            while await self._ask(requests.ResumeQuery(self._host.named(""))) is None:  # noqa: ASYNC110
+                await trio.sleep(0.5)  # a pause outlasts a restart
 
     async def resume(self) -> None:
         await self._ask(requests.ResumeQuery(self._host.named("")))
