@@ -92,7 +92,7 @@ def preview_lines(found: Preview, most: int | None = _FEW) -> Iterator[str]:
             "  of these, deleted there", found.deleted_there, "are newer, and will be restored there", most
         )
     if found.narrowed:
-        fate = "will keep out the users whom their directory keeps out here, but not there"
+        fate = "their directory is more open there: they lose the access that it withholds here"
         yield from _kind("  of these, narrowed", found.narrowed, fate, most)
     if found.set_aside:
         yield from _kind("deleted or replaced there", found.set_aside, "will move to .l2sync/aside on this host", most)
@@ -141,7 +141,8 @@ def _changes(one: Differing, direction: str) -> str:
     if (here.uid, here.gid) != (there.uid, there.gid):
         parts.append(f"owner {_owner(here)} here, {_owner(there)} there")
     if not parts:
-        return _TIME if here.mtime_ns != there.mtime_ns else "extended attributes"
+        is_timed = here.kind != "dir" and here.mtime_ns != there.mtime_ns  # the time of a directory does not count
+        return _TIME if is_timed else "extended attributes"
     wins = "each host keeps its own" if direction == "send" else "yours wins" if one.winner == "here" else "theirs wins"
     return f"{'; '.join(parts)}: {wins}"
 

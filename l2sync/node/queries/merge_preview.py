@@ -117,13 +117,17 @@ def meet(
 
 
 def _confined(found: MergePreview, here: Mapping[TreePath, Entry], there: Mapping[TreePath, Entry]) -> list[TreePath]:
-    """As `confine` would decide. A survey has no ACLs, so only modes and owners count."""
+    """As `confine` would decide. A survey has only a digest of the ACLs: another one counts as an opening to all."""
     changed = (one for one in found.differing if one.winner == "there")
-    opened = {one.path: one for one in changed if opens(one.here, one.there)}
+    opened = {one.path: (one.here, new) for one in changed if opens(one.here, new := _widest(one))}
     topmost = (path for path in found.only_here if opened and parent(path) in there)
     above = ((here[path], opened[top]) for path in topmost for top in opened.keys() & ancestors(path))
-    exposed = ((entry, top.here) for entry, top in above if exposes(top.here, top.there, entry))
+    exposed = ((entry, old) for entry, (old, new) in above if exposes(old, new, entry))
     return sorted({entry.path for entry, directory in exposed if as_confined(entry, directory) is not entry})
+
+
+def _widest(one: Difference) -> Entry:
+    return one.there if one.here.xattrs == one.there.xattrs else msgspec.structs.replace(one.there, mode=0o755)
 
 
 def _keep_parents(found: MergePreview) -> None:

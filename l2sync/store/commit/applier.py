@@ -523,7 +523,7 @@ class Applier:
         for path in self._outdated.exposed(job.path, before, after):
             below = path[len(job.path) :].lstrip(b"/")
             if not has_writer(name(path), self._directories.holder(path)):  # that is a concurrent write
-                raise Unsynced(f"it is not opened to more users until {display_path(below)} in it is updated")
+                raise Unsynced(f"it is not opened to more users until {display_path(below)} is in sync")
 
     def _is_kept(self, job: Job) -> bool:
         """Whether what a job replaces becomes a kept version."""

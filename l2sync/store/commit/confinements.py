@@ -14,8 +14,8 @@ from l2sync.modtree.rights_version import was_confined
 _WARNING_LIFETIME = 24 * 3600 * SECOND
 _MAX_NAMED = 10
 _CONFINED = (
-    "another host has opened a directory above, and could not know these; they keep out the users whom it kept out: "
-    "to share them, run chmod on this host"
+    "lost the access that a directory above had withheld, when another host opened it: "
+    "to share them, run chmod on this host; this warning ends after a day"
 )
 _SHOWN = (
     "another host has opened a directory above, and more users can get to these mounts or hard links, which are not "
@@ -52,9 +52,10 @@ class Confinements:
     def __init__(self) -> None:
         self._confined, self._shown = _Warning(_CONFINED), _Warning(_SHOWN)
 
-    def note(self, path: TreePath, former_mode: int) -> None:
-        """An unsynced entry was confined."""
-        self._confined.add(f"{display_path(path)} (was {former_mode:04o})")
+    def note(self, old: Entry, gid: int) -> None:
+        """An entry was confined, and has this group now."""
+        group = "" if gid == old.gid else f", group {old.gid}"
+        self._confined.add(f"{display_path(old.path)} (was {old.mode:04o}{group})")
 
     def note_shown(self, path: TreePath) -> None:
         """An unsynced entry can't be confined, since its inode is reached from outside the tree, too."""
@@ -66,7 +67,7 @@ class Confinements:
         paths = set(PackedEntries.of(applied).paths) if confined else set()
         for entry, old in ((target.entry, target.expected) for target in confined if target.entry.path in paths):
             if old is not None and old.dot == entry.dot:
-                self.note(entry.path, old.mode)
+                self.note(old, entry.gid)
             elif is_copy(entry):
                 self._confined.add(display_path(entry.path))
 

@@ -92,7 +92,7 @@ class UnsyncedEntries:
             if not is_directory:  # a write may just have cleared them
                 narrower = narrower._replace(mode=narrower.mode & ~SET_ID)
             held.give_rights(with_access(old, narrower), there, xattrs)
-        self._confinements.note(path, old.mode)
+        self._confinements.note(old, narrower.gid)
 
     def _exposed(self, top: Opening, placed: set[TreePath], pending: Mapping[TreePath, Access]) -> Iterator[_Child]:
         """The topmost unsynced entries that gain a user. Directories that keep all new users out are not entered."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import stat
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -104,3 +105,14 @@ def test_the_first_start(three: Cluster) -> None:
     assert text.count(PHOTO) > text.count(REPORT)  # both are also listed as new
     three.judge()
     assert [fault for agent in three.agents for fault in complaints(agent)] == []
+
+
+def test_the_preview_names_what_an_acl_would_show(three: Cluster) -> None:
+    first, _, joiner = three.agents
+    create_uploads(first.tree, joiner.tree)
+    (first.tree / "uploads").chmod(0o750)
+    subprocess.run(["setfacl", "-m", f"u:{STRANGER.uid}:rx", first.tree / "uploads"], check=True)
+    first.start()
+    three.flush()
+    assert named(json.dumps(json.loads(preview(joiner, "www", "--json").stdout)["narrowed"])) == [PHOTO]
+    assert "uploads: extended attributes" in preview(joiner, "www").stdout
