@@ -11,6 +11,8 @@ from .disk import State, View, ancestors
 
 USERS = (1001, 1002, 1003)
 """Each is alone in the group of his number."""
+_JUDGED = (*USERS, 1004)
+"""With a stranger, whom no operation names. Else a directory that admits those three would count as open."""
 READ, SEARCH = 4, 1
 Grants = frozenset[tuple[str, int]]
 """Effective permissions: each names an ACL entry, and one of its bits."""
@@ -31,12 +33,12 @@ def permits(state: State, user: int, bit: int) -> bool:
 
 def admitted(state: State) -> set[int]:
     """The users who may read a file, or search a directory."""
-    return {user for user in USERS if permits(state, user, SEARCH if state.kind == "dir" else READ)}
+    return {user for user in _JUDGED if permits(state, user, SEARCH if state.kind == "dir" else READ)}
 
 
 def readers(view: View, path: str) -> set[int]:
     """The users whom a path and all directories above it admit."""
-    return set(USERS).intersection(*(admitted(view[place]) for place in (*ancestors(path), path)))
+    return set(_JUDGED).intersection(*(admitted(view[place]) for place in (*ancestors(path), path)))
 
 
 def grants(state: State) -> Grants:
@@ -78,12 +80,12 @@ def is_merge(state: State, sources: Sequence[State]) -> bool:
 def always_admitted(sources: Sequence[State]) -> set[int]:
     """The users whom each combination of these owners, groups and permissions admits."""
     owners = {(one.uid, other.gid) for one in sources for other in sources}
-    return set(USERS).intersection(*(admitted(one._replace(uid=u, gid=g)) for one in set(sources) for u, g in owners))
+    return set(_JUDGED).intersection(*(admitted(one._replace(uid=u, gid=g)) for one in set(sources) for u, g in owners))
 
 
 def is_withheld(before: State, after: State, directory: State) -> bool:
     """Whether a file has only lost access that a directory had withheld, and has kept its owner."""
     has_owners = after.uid == before.uid and after.gid in (before.gid, directory.gid)
     has_owners &= after.mode & ~0o077 == before.mode & ~0o077
-    is_closed = admitted(directory) != set(USERS)
+    is_closed = admitted(directory) != set(_JUDGED)
     return has_owners and is_closed and admitted(before) & admitted(directory) <= admitted(after) <= admitted(before)
