@@ -23,6 +23,7 @@ from l2sync.modtree import (
     parent,
 )
 from l2sync.modtree.access import Access
+from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.packed_entries import Item, PackedEntries
 from l2sync.modtree.packed_merge import Comparison, Relation
 from l2sync.store.fs.file_handle import FileHandle
@@ -520,7 +521,8 @@ class Applier:
                 continue
             if lets_more_through(Access.of(wanted), indexed_access(row)):
                 raise Unsynced(f"it is not opened to more users until {display_path(path)} is closed")
-        for path in self._outdated.exposed(job.path, before, after):
+        # As the node has ordered the stages: what is no opening there precedes the files, which then wait for it.
+        for path in self._outdated.exposed(job.path, before, after) if opens(job.before, job.entry) else ():
             below = path[len(job.path) :].lstrip(b"/")
             if not has_writer(name(path), self._directories.holder(path)):  # that is a concurrent write
                 raise Unsynced(f"it is not opened to more users until {display_path(below)} is in sync")
