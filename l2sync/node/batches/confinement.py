@@ -36,7 +36,7 @@ def confine(ctx: Context, shared: SharedTree, plan: MergePlan, unknown: Mapping[
 
 def _own_copies(shared: SharedTree, plan: MergePlan, directory: TreePath) -> list[TreePath]:
     """The conflict copies of what a host that is joining, or rejoins stale, has in a directory of its own."""
-    if shared.may_send(directory):
+    if shared.may_send(directory) and not shared.joining:
         return []
     planned = (path for copies in plan.conflict_copies.values() for path in copies)
     earlier = filterfalse(shared.may_send, shared.tree.conflicts)
