@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from itertools import filterfalse
+from stat import S_IRWXG
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, TreePath, covers
@@ -18,11 +19,12 @@ from .merge_plan import MergePlan
 def confine(ctx: Context, shared: SharedTree, plan: MergePlan, unknown: Mapping[TreePath, Iterable[TreePath]]) -> None:
     """Add the confined entries to a plan. ``unknown``: for each opening, the topmost paths that its writer lacks."""
     confined = set[TreePath]()
-    for directory, paths in sorted(unknown.items(), reverse=True):
-        old, new = plan.standing(directory), plan.view(directory)
-        if old is None or new is None or not opens(old, new):
+    # Those without a group's access first: else a file would get another's group in vain.
+    for old in sorted(filter(None, map(plan.standing, unknown)), key=lambda one: (one.mode & S_IRWXG, one.path)):
+        directory, new = old.path, plan.view(old.path)
+        if new is None or not opens(old, new):
             continue
-        staying = (path for path in paths if _dot(plan.view(path)) == _dot(plan.standing(path)))
+        staying = (path for path in unknown[directory] if _dot(plan.view(path)) == _dot(plan.standing(path)))
         for path in sorted({*staying, *_own_copies(shared, plan, directory)}):
             entry = plan.view(path)
             is_exposed = entry is not None and entry.version.dots and exposes(old, new, entry)
