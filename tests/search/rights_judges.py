@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from itertools import combinations
 from typing import TYPE_CHECKING
 
+from .acls import GROUP, of_mode
 from .disk import State, View, ancestors, is_copy, is_stashed
 from .judges import CHANGED_WHILE_STAGED, LINGERS, NOT_JOINED, RELEASE, Case, Judge, lingers_for_a_file
 from .kernel import SECOND
@@ -244,12 +245,18 @@ def _heads(acts: list[Act]) -> list[Act]:
     return [act for act in acts if not any(other.follows(act) for other in acts)]
 
 
+def _denies(act: Act) -> bool:
+    """Whether an act gives a user an ACL entry with less than he had, if he is in the owning group."""
+    before = dict(act.before.acl or of_mode(act.before.mode))
+    return any(name[:2] == "u:" and name not in before and before[GROUP] & ~bits for name, bits in act.after.acl)
+
+
 def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
     for field in ("uid", "gid"):
         setters = [act for act in rivals if getattr(act.before, field) != getattr(act.after, field)]
         wanted = {getattr(act.after, field) for act in _heads(setters) or [base]}
         yield getattr(state, field) in wanted, f"is {state}, and users have given it the {field} {wanted}", None
-    setters = [act for act in rivals if grants(act.before) != grants(act.after)] or [base]
+    setters = [act for act in rivals if grants(act.before) != grants(act.after) or _denies(act)] or [base]
     heads, found = _heads(setters), grants(state)
     if not _has_conflict(setters):
         yield found == grants(heads[0].after), f"is {state}, without the permissions of {heads[0]}", None
@@ -262,7 +269,7 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
         # A host whose own change has revoked the same shows no arrival, and may have granted it again on purpose.
         again = frozenset().union(*(granted[one] for one in setters if one.number > act.number))
         yield not found & revoked[act] & grants(base.after) - again, f"is {state}, against {act}", None
-        if not any(revoked.values()):
+        if not any(revoked.values()) and not any(map(_denies, setters)):
             yield granted[act] <= found, f"is {state}, without the grant of {act}", None
         elif not granted[act].difference(*revoked.values()) <= found:
             yield False, "", "a grant beside a concurrent revocation is lost"
