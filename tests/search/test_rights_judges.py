@@ -73,7 +73,7 @@ def test_a_file_keeps_the_readers_that_its_closed_directory_admitted(mode, gid, 
 
 
 def test_a_named_entry_goes_before_the_group_and_others():
-    assert admitted(with_entry(FILE._replace(mode=0o644), 1001, bits=0)) == {1002, 1003}
+    assert admitted(with_entry(FILE._replace(mode=0o644), 1001, bits=0)) == {1002, 1003, 1004}
 
 
 @pytest.mark.system
