@@ -315,7 +315,8 @@ class Disclosure(Judge):
         writes = (act for act in self.record.acts if same_content(act.after, state) and same_file(path, act.path))
         view = self.record.disks[host.number].view
         confined = (one for one in ancestors(path) if any(map(self.record.withheld.get, self.record.by_path[one])))
-        if gained <= {state.uid, *(view[one].uid for one in confined)} and any(
+        excluded = filter(host.excludes, ancestors(path))
+        if gained <= {state.uid, *(view[one].uid for one in (*confined, *excluded))} and any(
             _may_be_unknown(self.world, host, act) for act in writes
         ):
             return "the owner of a file that the opener could not know is not locked out"
