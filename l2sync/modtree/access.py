@@ -44,7 +44,7 @@ class Access(NamedTuple):
     @property
     def xattrs(self) -> Xattrs:
         """The lists as extended attributes, sorted."""
-        return tuple(one for one in ((ACCESS_ACL, self.acl), (DEFAULT_ACL, self.default_acl)) if one[1])
+        return tuple(xattr for xattr in ((ACCESS_ACL, self.acl), (DEFAULT_ACL, self.default_acl)) if xattr[1])
 
     def without_acl(self) -> Access:
         """What a file system that stores no lists enforces: see `Xattrs.shown`."""
@@ -81,7 +81,7 @@ def lets_in_more(now: frozenset[Condition], before: Condition, ignored: tuple[in
         users.add(access.uid)
         users.update(number for tag, _, number in acl_entries(access.acl) if tag == USER)
     return any(
-        _some_groups_gain([_for_user(one, user) for one in now], _for_user(before, user))
+        _some_groups_gain([_for_user(condition, user) for condition in now], _for_user(before, user))
         for user in users - {0, *ignored}
     )
 
@@ -94,7 +94,7 @@ def opened_level(
     ``before`` and ``now`` are the directories above the file, the root first. A user gains if he could not search one
     of them, or could not list one that he can list now: in a directory with mode 0711, a name is a secret.
     """
-    reach = frozenset({*((one, SEARCH) for one in now), (file, READ | WRITE | SEARCH)})
+    reach = frozenset({*((access, SEARCH) for access in now), (file, READ | WRITE | SEARCH)})
     for level, (old, new) in enumerate(zip(before, now, strict=True)):
         if old != new and (
             lets_in_more(reach, (old, SEARCH), ignored) or lets_in_more(reach | {(new, READ)}, (old, READ), ignored)
@@ -125,8 +125,8 @@ def _some_groups_gain(now: list[_Groups], before: _Groups) -> bool:
 
     The union of two sets that meet a condition meets it too. So it is enough to try the largest such set.
     """
-    groups = {group for one in (*now, before) for group in one.allowed | one.denied} - before.allowed
-    while (failed := next((one for one in now if not one.admit(groups)), None)) is not None:
+    groups = {group for check in (*now, before) for group in check.allowed | check.denied} - before.allowed
+    while (failed := next((check for check in now if not check.admit(groups)), None)) is not None:
         if not failed.others:
             return False
         groups -= failed.denied

@@ -196,7 +196,7 @@ class BatchCommits:
         if event.changed:
             left_out = set(event.changed).difference(event.failed)
             targets = [target for target in rounds.doing if target.entry.path in left_out] + rounds.take_stranded()
-            files = {one.entry.path for one in targets if one.entry.kind in FILES and sets_only_rights(one)}
+            files = {target.entry.path for target in targets if target.entry.kind in FILES and sets_only_rights(target)}
             lacking = (target.entry for target in targets if target.entry.path not in files)
             batch.shared.caught_up.skip((entry.path for entry in lacking if not entry.deleted), now)
             # So that the origin's flush waits.

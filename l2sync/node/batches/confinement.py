@@ -20,7 +20,7 @@ def confine(ctx: Context, shared: SharedTree, plan: MergePlan, unknown: Mapping[
     """Add the confined entries to a plan. ``unknown``: for each opening, the topmost paths that its writer lacks."""
     confined = set[TreePath]()
     # Those without a group's access first: else a file would get another's group in vain.
-    for old in sorted(filter(None, map(plan.standing, unknown)), key=lambda one: (one.mode & S_IRWXG, one.path)):
+    for old in sorted(filter(None, map(plan.standing, unknown)), key=lambda entry: (entry.mode & S_IRWXG, entry.path)):
         directory, new = old.path, plan.view(old.path)
         if new is None or not opens(old, new):
             continue

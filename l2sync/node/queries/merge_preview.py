@@ -118,16 +118,16 @@ def meet(
 
 def _confined(found: MergePreview, here: Mapping[TreePath, Entry], there: Mapping[TreePath, Entry]) -> list[TreePath]:
     """As `confine` would decide. A survey has only a digest of the ACLs: another one counts as an opening to all."""
-    changed = (one for one in found.differing if one.winner == "there")
-    opened = {one.path: (one.here, new) for one in changed if opens(one.here, new := _widest(one))}
+    changed = (difference for difference in found.differing if difference.winner == "there")
+    opened = {diff.path: (diff.here, new) for diff in changed if opens(diff.here, new := _widest(diff))}
     topmost = (path for path in found.only_here if opened and parent(path) in there)
     above = ((here[path], opened[top]) for path in topmost for top in opened.keys() & ancestors(path))
     exposed = ((entry, old) for entry, (old, new) in above if exposes(old, new, entry))
     return sorted({entry.path for entry, directory in exposed if as_confined(entry, directory) is not entry})
 
 
-def _widest(one: Difference) -> Entry:
-    return one.there if one.here.xattrs == one.there.xattrs else msgspec.structs.replace(one.there, mode=0o755)
+def _widest(diff: Difference) -> Entry:
+    return diff.there if diff.here.xattrs == diff.there.xattrs else msgspec.structs.replace(diff.there, mode=0o755)
 
 
 def _keep_parents(found: MergePreview) -> None:
