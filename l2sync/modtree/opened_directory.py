@@ -32,7 +32,7 @@ def opens(old: Observation | None, new: Observation | None) -> bool:
     """
     if old is None or new is None or not is_closed(old) or new.kind is not Kind.DIR:
         return False
-    if new.gid == 0 and not Access.of(new).acl and shows(new, old, None):
+    if new.gid == 0 != old.gid and not Access.of(new).acl and shows(new, old, None):
         new = replace(new, mode=new.mode & ~stat.S_IRWXG)
     return shows(old, new, None)
 
