@@ -258,6 +258,12 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
         yield getattr(state, field) in wanted, f"is {state}, and users have given it the {field} {wanted}", None
     setters = [act for act in rivals if grants(act.before) != grants(act.after) or _denies(act)] or [base]
     heads, found = _heads(setters), grants(state)
+    reclaims = [act for act in rivals if act.after.uid == 0 != act.before.uid]
+    if any(act.is_concurrent(head) for act in reclaims for head in heads) and found != grants(heads[0].after):
+        states = [act.after for act in (*reclaims, *setters)]
+        yield intersection(states) <= found <= union(states), f"is {state}, which is no merge of {heads[0]}", None
+        yield False, "", "a grant beside a concurrent revocation is lost"
+        return
     if not _has_conflict(setters):
         yield found == grants(heads[0].after), f"is {state}, without the permissions of {heads[0]}", None
         return
