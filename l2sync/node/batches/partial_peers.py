@@ -35,7 +35,7 @@ def blind_replacements(ctx: Context, shared: SharedTree, entries: PackedEntries)
         return frozenset()
     listed = entries.unpacking_at(set(shared.tree.with_children(entries.paths))).exceptions
     files = (one for one in listed if one.kind not in (Kind.DIR, Kind.TOMBSTONE) and one.host in authors)
-    return frozenset(one.path for one in files if any(hidden_from(shared, authors[one.host], one.path)))
+    return frozenset(file.path for file in files if any(hidden_from(shared, authors[file.host], file.path)))
 
 
 def without_relayed_pointers(ctx: Context, batch: IncomingBatch, entries: PackedEntries) -> PackedEntries:

@@ -83,7 +83,7 @@ class TreeJoin(Component):
         if isinstance(event, Committed):
             applied = PackedEntries.of(event.applied)
             # A conflict copy waits to be confined. A file that this node has only confined has met no member's yet.
-            enclosed = {one.path for one in applied.exceptions if is_copy(one) and first_merge.is_enclosed(one.path)}
+            enclosed = {new.path for new in applied.exceptions if is_copy(new) and first_merge.is_enclosed(new.path)}
             found = (entry for entry in applied.exceptions if is_found_here(shared, entry))
             confined = {entry.path for entry in found if was_confined(entry, None)}
             first_merge.withhold(enclosed)
