@@ -10,7 +10,7 @@ import stat
 import msgspec
 from blake3 import blake3
 
-from .entry import CONTENT_NAME, Entry, Kind, owner_xattrs
+from .entry import CONTENT_NAME, Entry, Kind
 from .generations import has_closing, is_deliberate, lacks_closing
 from .opened_directory import is_closed, opens
 
@@ -23,9 +23,8 @@ _CURRENT = 1 << 24
 def kept_closed(entry: Entry, directory: Entry | None, was_file: bool = False) -> Entry | None:
     """The entry that supersedes a lingering directory which is more open than a user has made it; else None.
 
-    ``directory``: a node's earlier entry for the path. The result has its mode, owner and ACL. If a user has changed
-    those since, they are unknown, and only that owner gets any right: a tree that isn't privileged would refuse root.
-    All nodes derive the same entry from the same rights. Only current rights replace a result of outdated ones.
+    ``directory``: a node's earlier entry for the path. The result has its mode, owner and ACL. All nodes derive the
+    same entry from the same rights. Those that include each closing replace a result of outdated ones.
 
     Without ``directory``, only the file's owner gets any right, until a node that has the directory replies.
     ``was_file``: whether a file was just moved aside for ``entry``. The tombstone of a deleted file shows that itself.
@@ -44,14 +43,10 @@ def kept_closed(entry: Entry, directory: Entry | None, was_file: bool = False) -
         return None
     if counter == _UNKNOWN:
         is_opened = directory.dot != entry.dot  # else it has the file's rights
-    elif is_closed(directory):
-        is_opened = opens(directory, entry) and not is_deliberate(directory, entry)
     else:
-        is_opened = is_outdated and not is_closed(entry)
+        is_opened = is_closed(directory) and opens(directory, entry) and not is_deliberate(directory, entry)
     if not is_opened:
         return None
-    if is_outdated:
-        directory = msgspec.structs.replace(directory, mode=stat.S_IRWXU, xattrs=owner_xattrs(directory))
     return msgspec.structs.replace(
         entry,
         mode=directory.mode | stat.S_IXUSR,  # else `lingering` would add more

@@ -15,6 +15,7 @@ from l2sync.modtree import (
     directories_above,
     lingering,
 )
+from l2sync.modtree.generations import lacks_closing
 from l2sync.modtree.opened_directory import is_closed
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replaced_directory import is_provisional, kept_closed
@@ -59,7 +60,9 @@ def keep_closed(plan: MergePlan, closed: Iterable[Entry]) -> None:
     """A closed directory of the sender or of this node keeps its rights if it lingers in place of a file."""
     theirs = {one.path: one for one in closed if one.version.dots and not is_provisional(one)}
     for path in theirs.keys() | {path for path, one in plan.targets.items() if one.kind is _DIR and not plan.yields}:
-        entry, known = plan.view(path), theirs.get(path) or plan.standing(path)
+        entry, known, mine = plan.view(path), theirs.get(path), plan.standing(path)
+        if known is None or (mine is not None and mine.kind is _DIR and lacks_closing(known, mine)):
+            known = mine
         if entry is not None and (kept := kept_closed(entry, known, path in plan.gave_way)) is not None:
             plan.targets[path] = kept
             plan.gave_way.add(path)

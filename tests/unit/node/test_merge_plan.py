@@ -13,7 +13,6 @@ from l2sync.modtree.generations import has_closing, with_generation
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.renames import are_copies
 from l2sync.modtree.replaced_directory import kept_closed
-from l2sync.modtree.trust import refusal
 from l2sync.node.batches.closed_ancestors import closed_ancestors, keep_closed
 from l2sync.node.batches.merge_plan import MergePlan, make_plan
 from l2sync.node.tree.deletion_guard import unversioned
@@ -130,18 +129,22 @@ def test_a_closed_directory_stays_closed_if_the_file_in_its_place_is_deleted_aga
     assert again.targets[closed.path] == kept, "two hosts with different rights don't outbid each other"
 
 
-def test_the_outdated_rights_of_a_replaced_directory_do_not_return() -> None:
+@pytest.mark.parametrize(("here", "mode"), [("the directory", 0o700), ("the tombstone", 0o750)])
+def test_a_replaced_directory_lingers_with_the_latest_rights_that_a_host_still_has(here, mode) -> None:
     outdated = replace(written(folder(b"d")), mode=0o750, uid=33, gid=33)
     narrowed = with_generation(replace(written(folder(b"d"), by=2, over=outdated), mode=0o700), outdated)
-    plan = planned(tree_of([_replaced_and_deleted(narrowed)]), [written(file(b"d/secret", b"old"), count=2)])
+    gone, content = _replaced_and_deleted(narrowed), written(file(b"d/secret", b"old"), count=2)
+    if here == "the directory":
+        plan = planned(tree_of([narrowed]), [kept_closed(lingering(gone), outdated), content])
+    else:
+        plan = planned(tree_of([gone]), [content])
     keep_closed(plan, [outdated])
     kept = plan.targets[outdated.path]
-    assert (kept.mode, kept.uid, kept.gid) == (0o700, 33, 33)
-    assert refusal(kept, None) is None, "a tree that isn't privileged takes it"
+    assert kept.mode == mode
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
-def test_a_replaced_directory_stays_closed_if_its_content_comes_from_a_host_that_missed_the_closing(is_deleted) -> None:
+def test_a_replaced_directory_is_private_until_a_host_that_missed_the_closing_tells_its_rights(is_deleted) -> None:
     missed, content = replace(written(folder(b"d")), uid=33), written(file(b"d/secret", b"old"), count=2)
     closed = with_generation(replace(written(folder(b"d"), by=2, over=missed), mode=0o700, uid=33), missed)
     last = written(file(b"d", b"new"), by=2, count=2, over=closed)
@@ -154,7 +157,7 @@ def test_a_replaced_directory_stays_closed_if_its_content_comes_from_a_host_that
     reply = planned(tree_of([missed, content]), [at_first])
     keep_closed(reply, [at_first])
     final = reply.targets[missed.path]
-    assert (final.mode, final.uid) == (0o700, 33) and supersedes(final, at_first)
+    assert (final.mode, final.uid) == (missed.mode, 33) and supersedes(final, at_first)
     assert kept_closed(at_first, at_first) is kept_closed(final, at_first) is None
 
 
