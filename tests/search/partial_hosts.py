@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from pathlib import Path
 from typing import NoReturn
 
@@ -40,14 +40,14 @@ class PartialWorld(World):
         self.judges += [self.cost, Parts(self)]
         self.progress = _NoProgress(self)
 
-    def difference(self) -> str | None:
+    def difference(self, ignored: Container[str] = ()) -> str | None:
         whole = self._comparable(self.hosts[0])
         for host in self.hosts[1:]:
             expected, found = _part(whole, host), _part(self._comparable(host), host)
             # A deleted directory lingers on host 0 for what the other excludes.
             above = {one for path in whole.keys() - expected.keys() for one in ancestors(path)}
             for path, one, two in changes(expected, found):
-                if two is not None or path not in above:
+                if path not in ignored and (two is not None or path not in above):
                     return f"{path or '.'} is {one or 'missing'} on h0, and {two or 'missing'} on {host.name}"
         return None
 

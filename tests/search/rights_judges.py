@@ -51,6 +51,25 @@ def _may_be_unknown(world: World, host: Host, act: Act) -> bool:
     return is_excluded or host.joining or host.in_doubt or act in world.record.void
 
 
+def would_hand_over(world: World, host: Host, path: str) -> bool:
+    """Whether a directory here would show a user's file to others if it took the rights of its replacement.
+
+    A third user may write to a directory above, so he may have made the replacement for that purpose (decision 47).
+    """
+    record, view = world.record, world.record.disks[host.number].view
+    if (here := view.get(path)) is None or here.kind != "dir":
+        return False
+    above = (act.after for one in ancestors(path) for act in record.by_path[one] if act.after is not None)
+    is_unguarded = any(one.uid not in (0, here.uid) or one.mode & 0o022 for one in above)
+    made = [act for act in record.by_path[path] if act.host != host.number and act.after and not act.in_place]
+    writes = (act for below in _files_at(view, [path]) for act in record.by_path[below] if act.after == view[below])
+    return is_unguarded and any(
+        write.is_concurrent(act) and act.after.uid != here.uid and admitted(act.after) - admitted(here)
+        for write in writes
+        for act in made
+    )
+
+
 class Given(Judge):
     """Each owner, mode and ACL that an agent sets is one that a user gave that path, or a merge of concurrent ones.
 

@@ -26,6 +26,7 @@ from .host import CURRENT, Host, current_agent, replace_io
 from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
 from .partial_hosts import PartialWorld
+from .rights_judges import would_hand_over
 from .runner import RELEASED
 from .scenario import Operation, Outcome, Scenario
 from .simulated_hashing import SimulatedHashing
@@ -190,8 +191,23 @@ async def _converge(world: World, calm_s: float) -> None:
         if lacking is not None and world.now - began > CONVERGENCE:
             for host, status in zip(world.hosts, statuses, strict=True):
                 host.note(f"status: {_not_in_sync(host, status) or 'in sync'}")
+            _end_if_refused_rightly(world, statuses)
             world.fail("convergence", lacking)
         calm, pause = lacking is None, min(pause * 1.2, 1)
+
+
+def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None:
+    """End the run without a fault if the trees differ only in directories that a status names, and that must wait."""
+    refused = {
+        failure.path
+        for host, status in zip(world.hosts, statuses, strict=True)
+        for failure in (status.trees[0].failing if status else ())
+        if "by hand" in failure.reason and would_hand_over(world, host, failure.path)
+    }
+    if refused and world.difference(refused) is None:
+        reason = "convergence: a private directory is replaced beside a write in it, and a local user may have done so"
+        world.exempt[reason] = world.excused[reason] = 1
+        world.finish()
 
 
 async def _attend(world: World, host: Host) -> Status | None:

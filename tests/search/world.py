@@ -7,7 +7,7 @@ import os
 import sys
 import traceback
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import count
@@ -318,11 +318,11 @@ class World:
         view = self.record.disks[host.number].view
         return sorted({path for disk in self.record.disks for path, _, _ in changes(view, disk.view)})
 
-    def difference(self) -> str | None:
-        """How the trees differ, in words; None if they don't."""
+    def difference(self, ignored: Container[str] = ()) -> str | None:
+        """How the trees differ at other paths than the ``ignored``, in words; None if they don't."""
         first, *others = (self._comparable(host) for host in self.hosts)
         for host, other in zip(self.hosts[1:], others, strict=True):
-            for path, one, two in changes(first, other):
+            for path, one, two in (change for change in changes(first, other) if change[0] not in ignored):
                 if (
                     one
                     and two
