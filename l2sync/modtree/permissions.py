@@ -69,9 +69,10 @@ def union(first: Access, second: Access) -> Access:
 
 
 def intersection(first: Access, second: Access) -> Access:
-    """The first permissions without all that the second deny."""
+    """The first permissions without all that the second deny. A default ACL counts as a grant."""
     mode = first.mode & second.mode | (first.mode | second.mode) & _STICKY
-    return _combined(first, second, mode, _common)
+    common = _combined(first, second, mode, _common)
+    return common if first.default_acl and second.default_acl else common._replace(default_acl=b"")
 
 
 def _combined(first: Access, second: Access, mode: int, combine: Callable[[Grants, Grants], Grants]) -> Access:

@@ -97,7 +97,10 @@ def _with_changes(winner: Entry, loser: Entry, own: Changes, theirs: Changes) ->
     elif not (own.grant or own.revocation):
         access, capability = their_access, their_capability
     elif own.revocation or theirs.revocation:
+        revoking, other = (access, their_access) if own.revocation else (their_access, access)
         access, capability = intersection(access, their_access), capability if capability == their_capability else None
+        if own.revocation != theirs.revocation and not other.default_acl:  # a side that only grants has removed none
+            access = access._replace(default_acl=revoking.default_acl)
     else:
         access, capability = union(access, their_access), capability or their_capability
     access = access._replace(uid=(loser if theirs.owner else winner).uid, gid=(loser if theirs.group else winner).gid)
