@@ -23,7 +23,9 @@ CAPABILITY = b"security.capability"
 _CHANGES, _MERGES = FILE_IDS[1::2], FILE_IDS[2::2]
 """The marks of users' writes, and those of merges. Agents of 0.3.0 tell only these two kinds apart."""
 _OWNER, _GROUP = _CHANGES[:2]
-"""Their counters are Lamport clocks, which a ``chown`` and a ``chgrp`` advance."""
+"""Their counters are Lamport timestamps, which a ``chown`` and a ``chgrp`` advance."""
+_TICK = 1 << 24
+"""One step of those clocks. The remainder is a hash of the new owners, which orders concurrent changes."""
 _GRANTS, _REVOCATIONS, _REPLACEMENTS = _CHANGES[2 : 1 << 15], _CHANGES[1 << 15 : 1 << 16], _CHANGES[1 << 16 :]
 """Each replica has one id in each. Nearly all marks of 0.3.0 count as replacements."""
 _CONFINEMENTS = _REVOCATIONS[0]
@@ -84,8 +86,12 @@ def _has_rights_of(new: Entry, old: Entry) -> bool:
 
 
 def _with_new_owners(version: VersionVector, old: Entry, new: Entry) -> VersionVector:
-    version = _incremented(version, _OWNER) if new.uid != old.uid else version
-    return _incremented(version, _GROUP) if new.gid != old.gid else version
+    tie_break = int.from_bytes(blake3(b"owners %d %d" % (new.uid, new.gid)).digest(length=8)) % _TICK
+    for replica, is_changed in ((_OWNER, new.uid != old.uid), (_GROUP, new.gid != old.gid)):
+        if is_changed:
+            ticks = _incremented(version, replica).counter(replica) // _TICK + 1
+            version = version.advance(replica, min(ticks * _TICK + tie_break, MOST_COUNT))
+    return version
 
 
 def as_confined(entry: Entry, directory: Entry) -> Entry:

@@ -10,12 +10,12 @@ from msgspec.structs import replace
 
 from l2sync.modtree import Kind, VersionVector, merge
 from l2sync.modtree.access import Access
-from l2sync.modtree.acl import ACCESS_ACL
+from l2sync.modtree.acl import ACCESS_ACL, DEFAULT_ACL
 from l2sync.modtree.merge import cleared, copy_of, is_copy, supersedes
 from l2sync.modtree.owner_names import Account, name_id, names_in, with_names
 from l2sync.modtree.repeats import as_repeat
 from l2sync.modtree.restriction_marks import restriction_marks
-from l2sync.modtree.rights_version import CAPABILITY, as_confined, with_reissued_marks
+from l2sync.modtree.rights_version import CAPABILITY, as_confined, is_changed_in_place, with_reissued_marks
 from l2sync.modtree.version import MOST_DOTS
 from tests.rig.packed_acl import acl
 
@@ -25,6 +25,7 @@ from .kernel_access import NAMED_USER, OWNING_GROUP, granted
 WEB, BOB, ALICE = 33, 1000, 1001
 BASE = created()
 CAPABLE = ((CAPABILITY, b"x"),)
+BOB_BY_DEFAULT = ((DEFAULT_ACL, acl(0o750, (NAMED_USER, 5, BOB), (OWNING_GROUP, 5, 0))),)
 either_wins = pytest.mark.parametrize(("one", "other"), [(1, 2), (2, 1)], ids=["second wins", "first wins"])
 either_kind = pytest.mark.parametrize("kind", [Kind.FILE, Kind.DIR], ids=["file", "directory"])
 
@@ -128,6 +129,29 @@ def test_owner_group_and_permissions_merge_separately(one, other, kind, before, 
     base = created(kind=kind, mode=before)
     result, copies = resolved(changed(base, one, **first), changed(base, other, **second))
     assert (rights(result), copies) == (expected, ())
+
+
+@either_wins
+@either_kind
+def test_the_host_whose_chown_loses_takes_the_other_in_place(one, other, kind):
+    base = created(kind=kind)
+    sides = changed(base, one, uid=BOB), changed(base, other, uid=ALICE)
+    result, _ = resolved(*sides)
+    assert all(is_changed_in_place(side, result) for side in sides if side.uid != result.uid)
+
+
+@either_wins
+def test_a_removed_default_acl_does_not_return_with_a_concurrent_change(one, other):
+    base = created(kind=Kind.DIR, mode=0o755, xattrs=BOB_BY_DEFAULT)
+    result, _ = resolved(changed(base, one, xattrs=()), changed(base, other, mode=0o750))
+    assert (result.mode, result.xattrs) == (0o750, ())
+
+
+@either_wins
+def test_a_default_acl_that_comes_with_a_revocation_outlasts_a_concurrent_grant(one, other):
+    base = created(kind=Kind.DIR, mode=0o755)
+    result, _ = resolved(changed(base, one, mode=0o750, xattrs=BOB_BY_DEFAULT), changed(base, other, mode=0o775))
+    assert (result.mode, result.xattrs) == (0o750, BOB_BY_DEFAULT)
 
 
 @either_kind
