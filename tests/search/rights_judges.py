@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from functools import reduce
 from itertools import combinations
+from operator import or_
 from typing import TYPE_CHECKING
 
 from .acls import GROUP, of_mode
@@ -265,9 +267,10 @@ def _heads(acts: list[Act]) -> list[Act]:
 
 
 def _denies(act: Act) -> bool:
-    """Whether an act gives a user an ACL entry with less than he had, if he is in the owning group."""
+    """Whether an act gives a user an ACL entry with less than he had, if he is in one of the groups."""
     before = dict(act.before.acl or of_mode(act.before.mode))
-    return any(name[:2] == "u:" and name not in before and before[GROUP] & ~bits for name, bits in act.after.acl)
+    by_groups = reduce(or_, (bits for name, bits in before.items() if name.startswith(GROUP)))
+    return any(name[:2] == "u:" and name not in before and by_groups & ~bits for name, bits in act.after.acl)
 
 
 def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
