@@ -217,9 +217,8 @@ class Merge(Judge):
             yield same_content(state, edits[-1].after), f"is {state}, not {edits[-1]}", None
             contents = {act.after.content for act in (base, *edits)}
             is_first = not _has_conflict(act for act in self.record.by_path[base.path] if act.number < base.number)
-            copies = [
-                one for one in view if is_copy(one) and same_file(one, base.path) and view[one].content in contents
-            ]
+            copies = [one for one in view if is_copy(one) and not one.startswith(".l2sync/aside/mounted-")]
+            copies = [one for one in copies if same_file(one, base.path) and view[one].content in contents]
             new = [host for host in self.world.hosts if copies and self.world.troubled(host, 0, "replaced")]
             is_brought = copies and all(any(f".conflict-{host.name}-" in one for host in new) for one in copies)
             excuse = "a host with a new disk has brought an old version along" if is_brought else None
