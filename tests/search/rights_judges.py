@@ -63,13 +63,11 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
         return False
     above = (act.after for one in ancestors(path) for act in record.by_path[one] if act.after is not None)
     is_unguarded = any(one.uid not in (0, here.uid) or one.mode & 0o022 for one in above)
-    made = [act for act in record.by_path[path] if act.host != host.number and act.after and not act.in_place]
-    writes = (act for below in _files_at(view, [path]) for act in record.by_path[below] if act.after == view[below])
-    return is_unguarded and any(
-        write.is_concurrent(act) and act.after.uid != here.uid and admitted(act.after) - admitted(here)
-        for write in writes
-        for act in made
-    )
+    theirs = [act for act in record.by_path[path] if act.host != host.number and act.after is not None]
+    takeovers = [act for act in theirs if act.after.uid != here.uid and admitted(act.after) - admitted(here)]
+    made = [act for act in theirs if not act.in_place and any(_leads_to(act, one) for one in takeovers)]
+    writes = (act for below in _files_at(view, [path]) for act in record.by_path[below] if act.host == host.number)
+    return is_unguarded and any(write.is_concurrent(act) for write in writes for act in made)
 
 
 class Given(Judge):
