@@ -307,6 +307,7 @@ class Disclosure(Judge):
     """
 
     name = "disclosure"
+    _SETTLING = SECOND // 10
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
@@ -345,6 +346,8 @@ class Disclosure(Judge):
             _may_be_unknown(self.world, host, act) for act in writes
         ):
             return "the owner of a file that the opener could not know is not locked out"
+        if host.joining and any(self._is_unscanned(host, act) for act in self.record.by_path[path]):
+            return "a joining host's write that no scan has seen yet counts as concurrent with the opening"
         if path in host.open_paths() and state not in self._heads_at(path):
             return "a file that is open on the receiver holds up no opening"
         if self._is_handed_over(host, path, gained):
@@ -356,6 +359,11 @@ class Disclosure(Judge):
         if not host.excludes(path) and self._both_take_effect(host, path):
             return "a directory's new rights and a concurrent change in it both take effect"
         return None
+
+    def _is_unscanned(self, host: Host, act: Act) -> bool:
+        """Whether an act is a host's own, from the last moments, and after its agent's first scan."""
+        is_recent = act.host == host.number and self.world.now - act.time < self._SETTLING
+        return is_recent and not self.world.troubled(host, act.time, "down")
 
     def _heads_at(self, path: str) -> list[State | None]:
         return [act.after for act in _heads(self.record.by_path[path])]
