@@ -164,6 +164,8 @@ class Cards(Judge):
 
     def _had(self, host: Host, act: Act, deadline: int) -> bool:
         """A restore repeats an earlier state, or absence. If a host has that, no disk shows what arrived in between."""
+        if any(map(act.is_concurrent, self.record.by_path[act.path])) and self.record.disks[host.number].holds(act):
+            return True  # it may have come as a conflict copy, whose time is not recorded
         states = [one.after for one in (act, *self.record.replacers(act)) if one.time < deadline]
         if None in states and not any(self.world.had_before(host, one, self.world.now) for one in self._writes(act)):
             return True
