@@ -509,7 +509,10 @@ class Applier:
             self.outcomes.fail(job, str(error))
 
     def _check_emptied(self, job: Job) -> None:
-        """Raise OSError or Unsynced if a directory's new permissions would show what should be gone or closed."""
+        """Raise OSError or Unsynced if a directory's new permissions would show what should be gone or closed.
+
+        If a user has just changed that, it raises Raced: a scan settles it, and the directory needs no backoff.
+        """
         if job.before is None or job.before.kind is not Kind.DIR:
             return
         if not lets_more_through(before := Access.of(job.before), after := Access.of(job.entry)):
@@ -520,12 +523,15 @@ class Applier:
             if wanted is None or row is None or row.kind is not Kind.DIR or not covers(job.path, path):
                 continue
             if lets_more_through(Access.of(wanted), indexed_access(row)):
-                raise Unsynced(f"it is not opened to more users until {display_path(path)} is closed")
+                raise self._delayed_by(path, f"{display_path(path)} is closed")
         # As the node has ordered the stages: what is no opening there precedes the files, which then wait for it.
         for path in self._outdated.exposed(job.path, before, after) if opens(job.before, job.entry) else ():
             below = path[len(job.path) :].lstrip(b"/")
             if not has_writer(name(path), self._directories.holder(path)):  # that is a concurrent write
-                raise Unsynced(f"it is not opened to more users until {display_path(below)} is in sync")
+                raise self._delayed_by(path, f"{display_path(below)} is in sync")
+
+    def _delayed_by(self, path: TreePath, until: str) -> Exception:
+        return Raced() if path in self._result.changed else Unsynced(f"it is not opened to more users until {until}")
 
     def _is_kept(self, job: Job) -> bool:
         """Whether what a job replaces becomes a kept version."""
