@@ -167,6 +167,7 @@ class Applier:
                 SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
             sweep_annexes()
             self._outdated.forget(job.entry for job in self._ended)
+            self._outdated.forget(entry for entry, _ in self._records)
             self._outdated.forget(self._old_files.applied())
             if unapplied := {*self._result.failed, *self._result.changed}:
                 self._outdated.note(entry for entry in entries if entry.path in unapplied)
