@@ -13,7 +13,18 @@ from .acls import GROUP, of_mode
 from .disk import State, View, ancestors, is_copy, is_stashed
 from .judges import CHANGED_WHILE_STAGED, LINGERS, NOT_JOINED, RELEASE, Case, Judge, lingers_for_a_file
 from .kernel import SECOND
-from .permissions import admitted, always_admitted, grants, intersection, is_merge, is_withheld, readers, union
+from .permissions import (
+    SEARCH,
+    admitted,
+    always_admitted,
+    grants,
+    intersection,
+    is_merge,
+    is_withheld,
+    permits,
+    readers,
+    union,
+)
 from .record import Act, Change, same_content, same_file
 
 if TYPE_CHECKING:
@@ -72,6 +83,11 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     return is_unguarded and any(write.is_concurrent(act) for write in writes for act in made)
 
 
+def _entrants(directory: State) -> set[int]:
+    """The users whom a directory admits. 0 stands for the members of root's group."""
+    return admitted(directory) | ({0} if permits(directory._replace(uid=-1), 0, SEARCH) else set())
+
+
 class Given(Judge):
     """Each owner, mode and ACL that an agent sets is one that a user gave that path, or a merge of concurrent ones.
 
@@ -112,8 +128,8 @@ class Given(Judge):
         unknown = [act for act in own if _may_be_unknown(self.world, host, act)]
         for directory in ancestors(path) if unknown else ():
             acts = [act for act in record.by_path[directory] if act.after is not None and act.after.kind == "dir"]
-            opened = set().union(*(admitted(act.after) for act in acts if act.host != host.number))
-            closed = (act.after for act in acts if disk.arrived & act.bit and opened - admitted(act.after))
+            opened = set().union(*(_entrants(act.after) for act in acts if act.host != host.number))
+            closed = (act.after for act in acts if disk.arrived & act.bit and opened - _entrants(act.after))
             if any(is_withheld(before, after, one) for one in closed):
                 for act in unknown:
                     record.withheld[act].append(after)
