@@ -272,8 +272,24 @@ class Outcome(Judge):
         return state == act.after or (is_same and is_merge(state, self.record.rights_sources(act)))
 
     def _doubt(self, replacers: list[Act]) -> str | None:
-        reasons = [self.record.void.get(act) or self._has_no_source(act) for act in replacers]
+        reasons = [
+            self.record.void.get(act) or self._has_no_source(act) or self._is_unindexed(act) for act in replacers
+        ]
         return reasons[0] if reasons and all(reasons) else None
+
+    def _is_unindexed(self, act: Act) -> str | None:
+        """The exemption for the deletion of a new file that arrived while the host's index could not be written."""
+        host, acts = self.world.hosts[act.host], self.record.by_path[act.path]
+        is_index_full = any(
+            (op.do, op.host) == ("fill", act.host) and op.other for op in self.world.scenario.operations
+        )
+        earlier = [one for one in acts if act.follows(one)]
+        if act.after is None and is_index_full and earlier and all(one.host != act.host for one in earlier):
+            arrival = min(self.world.arrival(host, one) for one in earlier)
+            full = (one for one in self.world.troubles if one.host is host and one.kind == "full")
+            if any(one.start <= arrival and one.lasted_until(arrival) for one in full):
+                return "a new file that the index could not record is deleted before the tree resumes"
+        return None
 
     def _has_no_source(self, act: Act) -> str | None:
         """A restore can't bring back a write if users have deleted it on each disk that is known to have had it."""
