@@ -10,7 +10,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.cluster import Peer
 from l2sync.frames import TreeState
 from l2sync.frames.ping_extensions import is_joining
-from l2sync.modtree import TreePath, ancestors
+from l2sync.modtree import Kind, TreePath, ancestors
 from l2sync.modtree.merge import is_copy
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.rights_version import was_confined
@@ -82,9 +82,10 @@ class TreeJoin(Component):
             return
         if isinstance(event, Committed):
             applied = PackedEntries.of(event.applied)
-            # A conflict copy waits to be confined. A file that this node has only confined has met no member's yet.
-            enclosed = {new.path for new in applied.exceptions if is_copy(new) and first_merge.is_enclosed(new.path)}
-            found = (entry for entry in applied.exceptions if is_found_here(shared, entry))
+            # What only this node has waits to be confined. A file that it has only confined has met no member's yet.
+            found = [entry for entry in applied.exceptions if is_found_here(shared, entry)]
+            own = (*filter(is_copy, applied.exceptions), *(entry for entry in found if entry.kind is not Kind.DIR))
+            enclosed = {entry.path for entry in own if first_merge.is_enclosed(entry.path)}
             confined = {entry.path for entry in found if was_confined(entry, None)}
             first_merge.withhold(enclosed)
             applied = applied.without(enclosed | confined)
