@@ -72,7 +72,7 @@ class OldNames:
             seen = {path: one for path, (_, one) in reported.items() if path not in self.held} if has_news else {}
             seen |= {one.path: one for one in found.observations}
             waiting = dict(self._waiting(directories, seen.values())) if self._failing else {}
-        self.retracted = frozenset(waiting.keys() - found.signatures.keys())
+        self.retracted = frozenset(path for path in waiting if path in reported and path not in self.held)
         kept = {path: new for path, new in self.held.items() if path in unreadable and path not in found.signatures}
         found.unsettled.update(path for path, new in kept.items() if new not in self._failing)
         self.held = kept | {path: new.path for path, new in waiting.items()}

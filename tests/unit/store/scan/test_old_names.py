@@ -96,10 +96,11 @@ def test_a_hard_link_that_other_hosts_have_holds_nothing(a, failing):
     assert deleted(a.scan()) == {b"other"}
 
 
-def test_a_deletion_that_was_found_before_the_new_name_is_retracted(a, failing):
+@pytest.mark.parametrize("paths", [{b"new"}, {b"new", b"other"}], ids=["the new name", "both names"])
+def test_a_deletion_that_was_found_before_the_new_name_is_retracted(a, failing, paths):
     failing.add(b"new")
     (a.root / "other").rename(a.root / "new")
     assert deleted(run_scan(a.store, ScanRequest({b"other"})).observations) == {b"other"}
-    assert run_scan(a.store, ScanRequest({b"new"})).retracted == {b"other"}
+    assert run_scan(a.store, ScanRequest(paths)).retracted == {b"other"}
     again = run_scan(a.store, ScanRequest({b"other"}, discarded={b"other"}))
     assert not deleted(again.observations) and not again.retracted
