@@ -331,6 +331,8 @@ class Disclosure(Judge):
         super().__init__(world)
         self._readers = defaultdict[str | None, set[int]](set)
         """By `State.secret`: who could read it somewhere, after a user's act."""
+        self._copied: dict[tuple[int, str | None], int] = {}
+        """By host and `State.secret`: when it first had a conflict copy."""
 
     def user_acted(self, host: Host, acts: list[Act]) -> None:
         view = self.record.disks[host.number].view
@@ -345,6 +347,8 @@ class Disclosure(Judge):
         # A FIFO has no content. To put an equal one in its place is no more than `touch`.
         fifos = ((path, old, new) for path, old, new in changes if old and new and old.kind == new.kind == "fifo")
         touched = {path for path, old, new in fifos if old.rights == new.rights}
+        for path in filter(is_copy, changed.intersection(view)):
+            self._copied.setdefault((host.number, view[path].secret), self.world.now)
         for path in _files_at(view, changed):
             if path in touched and changed.isdisjoint(ancestors(path)):
                 self._readers[view[path].secret] |= readers(view, path)
@@ -374,6 +378,8 @@ class Disclosure(Judge):
             return "two hosts have given a directory to different users, and one of them gets all in it"
         if self._has_concurrent_grant(host, path, gained):
             return "a file's new rights and a concurrent change of it both take effect"
+        if is_copy(path) and self._was_unknown_to_opener(host, path, gained):
+            return "a conflict copy that the opener did not have yet counts as a concurrent write"
         if not host.excludes(path) and self._both_take_effect(host, path):
             return "a directory's new rights and a concurrent change in it both take effect"
         return None
@@ -405,6 +411,15 @@ class Disclosure(Judge):
                     if waits or any(write.follows(act) and act.after for write in writes for act in acts):
                         return True
         return False
+
+    def _was_unknown_to_opener(self, host: Host, copy: str, gained: set[int]) -> bool:
+        """Whether a user has let these users into a directory above before his host had this copy of a member's file."""
+        state = self.record.disks[host.number].view[copy]
+        if any(act in self.record.void for act in self.record.acts if same_content(act.after, state)):
+            return False
+        acts = (act for path in ancestors(copy) for act in self.record.by_path[path] if act.is_of_rights)
+        openings = (act for act in acts if gained <= admitted(act.after) - admitted(act.before))
+        return any(self._copied.get((act.host, state.secret), self.world.now) > act.time for act in openings)
 
     def _has_rival_owners(self, path: str, gained: set[int]) -> bool:
         """Whether two hosts have concurrently given a directory above different owners, of whom these users are."""
