@@ -158,7 +158,17 @@ class Access(Judge):
                 doubt = _by_release(self, host, path) or (_by_accident(self, path, after) if refused else None)
                 if after.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                     doubt = doubt or self.by_release_at(self.world.began, path)
+                    doubt = doubt or (self._by_lost_state(after, acts, current) if refused else None)
                 self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
+
+    def _by_lost_state(self, state: State, acts: list[Act], current: list[Act]) -> str | None:
+        """The exemption for former rights that a host had when its user wrote into the directory, without a history."""
+        former = [act for act in acts if act.after.rights == state.rights]
+        for write in (act for act in self.record.acts if former and ancestors(act.path)[-1:] == [former[0].path]):
+            is_unrelated = self.world.hosts[write.host].in_doubt and all(map(write.is_concurrent, current))
+            if is_unrelated and any(map(write.follows, former)):
+                return "a host without its state has written into a directory, which so counts as made there"
+        return None
 
     def _was_sent(self, act: Act) -> bool:
         """If not, a removal may have hidden it from all scans, and a directory that comes back lacks it."""
