@@ -25,7 +25,7 @@ def confine(ctx: Context, shared: SharedTree, plan: MergePlan, unknown: Mapping[
         if new is None or not opens(old, new):
             continue
         staying = (path for path in unknown[directory] if _dot(plan.view(path)) == _dot(plan.standing(path)))
-        for path in sorted({*staying, *_own_copies(shared, plan, directory)}):
+        for path in sorted({*staying, *_own_copies(ctx, shared, plan, directory)}):
             entry = plan.view(path)
             is_exposed = entry is not None and entry.version.dots and exposes(old, new, entry)
             if entry is not None and is_exposed and (narrower := as_confined(entry, old)) is not entry:
@@ -36,13 +36,14 @@ def confine(ctx: Context, shared: SharedTree, plan: MergePlan, unknown: Mapping[
         ctx.notify("files_restricted", "warning", tree=shared.name, count=len(confined), path=first)
 
 
-def _own_copies(shared: SharedTree, plan: MergePlan, directory: TreePath) -> list[TreePath]:
+def _own_copies(ctx: Context, shared: SharedTree, plan: MergePlan, directory: TreePath) -> list[TreePath]:
     """The conflict copies of what a host that is joining, or rejoins stale, has in a directory of its own."""
     if shared.may_send(directory) and not shared.joining:
         return []
     planned = (path for copies in plan.conflict_copies.values() for path in copies)
     earlier = filterfalse(shared.may_send, shared.tree.conflicts)
-    return [path for path in (*earlier, *planned) if covers(directory, path)]
+    copies = filter(None, (plan.view(path) for path in (*earlier, *planned) if covers(directory, path)))
+    return [copy.path for copy in copies if copy.host == ctx.name]
 
 
 def _dot(entry: Entry | None) -> tuple[int, int] | None:
