@@ -101,7 +101,7 @@ class Given(Judge):
         for path, before, after in changes:
             if after is not None and not is_stashed(path):
                 is_own = host.excludes(path)  # no version arrives there, and so no merge
-                holds = (not is_own and self._is_given(path, after)) or self._note_withheld(host, path, before, after)
+                holds = self._note_withheld(host, path, before, after) or (not is_own and self._is_given(path, after))
                 doubt = _by_release(self, host, path) or (None if holds else _by_accident(self, path, after))
                 self.check(holds, f"{host.name} has {path or '.'} = {after}, with rights that no user gave", doubt)
 
