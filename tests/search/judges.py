@@ -721,7 +721,9 @@ class Together(Judge):
                 having = (one for one, disk in enumerate(self.record.disks) if disk.arrived & directory.bit)
                 relays = (one for one in having if self.record.is_behind(one, act))
                 doubt = self.record.void.get(act) or self.by_release(act.time, *relays) or self.world.names.excuse(act)
-                if self.world.troubled(host, act.time, "full"):
+                lacking = (one for one in self.world.hosts if self.record.is_behind(one.number, act))
+                relaying = (one for one in lacking if self.record.disks[one.number].arrived & directory.bit)
+                if any(self.world.troubled(one, act.time, "full") for one in (host, *relaying)):
                     doubt = "the disk is full"
                 if self._changed_while_missed(host, directory):
                     doubt = "the directory has changed since, and the host has missed or deferred its rename"
