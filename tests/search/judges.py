@@ -845,7 +845,7 @@ class Wire(Judge):
         refused = sum(act.after.size for host, act in pairs if act.after is not None and self.holds_rights(host, act))
         excess = self._sent - factor * size - 50_000
         doubt = HELD_RIGHTS if excess <= self._REPEATS * refused else None
-        doubt = doubt or (LOST_LIST if excess <= min(self._unlisted, size) else None)
+        doubt = doubt or (LOST_LIST if excess <= min(self._unlisted, size) * (len(self.world.hosts) - 1) else None)
         early = (act.after.size for act in writes if act.after is not None and self._may_be_deferred(act))
         doubt = doubt or (PUSHED_EARLY if excess <= min(sum(early), self._MAX_PUSHED) else None)
         # These allowances have a limit. Beyond it the case fails, so it is judged unless it needs one.
