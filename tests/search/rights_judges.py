@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from .acls import GROUP, of_mode
 from .disk import State, View, ancestors, is_copy, is_stashed
-from .judges import CHANGED_WHILE_STAGED, LINGERS, NOT_JOINED, RELEASE, Case, Judge, lingers_for_a_file
+from .judges import CHANGED_WHILE_STAGED, HOLDING, LINGERS, MASS, NOT_JOINED, RELEASE, Case, Judge, lingers_for_a_file
 from .kernel import SECOND
 from .permissions import (
     SEARCH,
@@ -231,11 +231,18 @@ class Merge(Judge):
                 continue
             others = [act for act in rivals if not act.is_of_rights]
             if base.after.kind == "file" and others and all(act.after is None for act in others):
-                self.check(path not in view, f"a change of rights has beaten {others[0]}", self._doubt(path, acts))
+                doubt = self._doubt(path, acts) or (self._of_mass_deletion(others) if path in view else None)
+                self.check(path not in view, f"a change of rights has beaten {others[0]}", doubt)
             elif all(act.in_place and act.before != act.after for act in rivals) and _has_kind(view, base):
                 doubt = self._doubt(path, acts) or _by_accident(self, path, view[path])
                 cases = (*self._of_content(view, base, others), *_of_rights(view[path], base, rivals))
                 self.check_all((holds, f"{path or '.'} {fault}", doubt or excuse) for holds, fault, excuse in cases)
+
+    def _of_mass_deletion(self, deletions: list[Act]) -> str | None:
+        """The exemption for deletions that are so many that their host waits before it sends them."""
+        gone = [act for act in self.record.acts if act.after is None and not act.moved]
+        counts = (sum(act.host == one.host and abs(act.time - one.time) < HOLDING for act in gone) for one in deletions)
+        return "a mass deletion that is not sent yet gives way to any change" if min(counts) >= MASS else None
 
     def _of_content(self, view: View, base: Act, edits: list[Act]) -> Iterator[Case]:
         if edits and not _has_conflict(edits):
