@@ -68,7 +68,7 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     """Whether a directory here would show a user's file to others if it took the rights of its replacement.
 
     A third user may write to a directory above, so he may have made the replacement for that purpose (decision 47).
-    0.2.0 reports a ``chown`` as it does a replacement.
+    0.2.0 reports a ``chown`` as it does a replacement, and so does a host whose disk has been replaced since.
     """
     record, view = world.record, world.record.disks[host.number].view
     if (here := view.get(path)) is None or here.kind != "dir":
@@ -77,7 +77,9 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     is_unguarded = any(one.uid not in (0, here.uid) or one.mode & 0o022 for one in above)
     theirs = [act for act in record.by_path[path] if act.host != host.number and act.after is not None]
     takeovers = [act for act in theirs if act.after.uid != here.uid and admitted(act.after) - admitted(here)]
-    made = [act for act in theirs if not act.in_place or world.hosts[act.host].was_released(act.time)]
+    unproven = {act for act in theirs if world.hosts[act.host].was_released(act.time)}
+    unproven |= {act for act in theirs if world.troubled(world.hosts[act.host], act.time, "replaced")}
+    made = [act for act in theirs if not act.in_place or act in unproven]
     made = [act for act in made if any(_leads_to(act, one) for one in takeovers)]
     writes = (act for below in _files_at(view, [path]) for act in record.by_path[below] if act.host == host.number)
     return is_unguarded and any(write.is_concurrent(act) for write in writes for act in made)

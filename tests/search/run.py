@@ -22,6 +22,7 @@ import trio
 from l2sync.schema.status import Status
 
 from . import kernel
+from .disk import ancestors
 from .host import CURRENT, Host, current_agent, replace_io
 from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
@@ -204,6 +205,8 @@ def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None
         for failure in (status.trees[0].failing if status else ())
         if "by hand" in failure.reason and would_hand_over(world, host, failure.path)
     }
+    failing = {failure.path for status in filter(None, statuses) for failure in status.trees[0].failing}
+    refused |= failing.intersection(above for path in refused for above in ancestors(path))  # they wait for those
     if refused and world.difference(refused) is None:
         reason = "convergence: a private directory is replaced beside a write in it, and a local user may have done so"
         world.exempt[reason] = world.excused[reason] = 1
