@@ -432,7 +432,7 @@ class Disclosure(Judge):
         return False
 
     def _was_unknown_to_opener(self, host: Host, copy: str, gained: set[int]) -> bool:
-        """Whether a user has let these users into a directory above before his host had this copy of a member's file."""
+        """Whether these users were let into a directory above before that host had this copy of a member's file."""
         state = self.record.disks[host.number].view[copy]
         if any(act in self.record.void for act in self.record.acts if same_content(act.after, state)):
             return False
