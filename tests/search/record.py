@@ -251,7 +251,7 @@ class Record:
         alike = [one for one in self.by_path[act.path] if one.after is not None and one.after.kind == act.after.kind]
         unseen = [one for one in alike if not act.follows(one)]
         merged = [act, *(one for one in alike if any(map(one.is_concurrent, unseen)))]
-        return [state for one in merged for state in (one.after, *self.withheld.get(one, ()))]
+        return [*(one.after for one in merged), *(state for one in alike for state in self.withheld.get(one, ()))]
 
     def is_destroyed(self, act: Act) -> bool:
         """Whether the only disks that an act had reached were erased or set back."""
