@@ -146,6 +146,7 @@ class Access(Judge):
     """
 
     name = "access"
+    _JOINING = 5 * SECOND
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         known = self.record.disks[host.number].arrived & ~sum(act.bit for act in arrived)
@@ -161,7 +162,16 @@ class Access(Judge):
                 if after.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                     doubt = doubt or self.by_release_at(self.world.began, path)
                     doubt = doubt or (self._by_lost_state(after, acts, current) if refused else None)
+                doubt = doubt or (NOT_JOINED if refused and all(map(self._precedes_rejoin, current)) else None)
                 self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
+
+    def _precedes_rejoin(self, act: Act) -> bool:
+        """Whether a host has just restarted with other exclusions, and has not joined since."""
+        host = self.world.hosts[act.host]
+        is_changed = any((op.do, op.host) == ("exclude", act.host) for op in self.world.scenario.operations)
+        stops = (one for one in self.world.troubles if one.host is host and one.kind == "down")
+        starts = [one.start for one in stops if one.start <= act.time and one.lasted_until(act.time - self._JOINING)]
+        return is_changed and any(not start < (host.joined_at or 0) < act.time for start in starts)
 
     def _by_lost_state(self, state: State, acts: list[Act], current: list[Act]) -> str | None:
         """The exemption for former rights that a host had when its user wrote into the directory, without a history."""
