@@ -84,8 +84,8 @@ def pytest_collection_modifyitems(config, items):
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)  # around pytest-timeout, so that the wait doesn't count
 def pytest_runtest_protocol(item):
-    """In the system tier, a test with the marker `alone` waits for those of the other workers, and they for it."""
-    if item.config.getoption("--tier") != "system" or "PYTEST_XDIST_WORKER" not in os.environ:
+    """A system or deep test with the marker `alone` waits for those of the other workers, and they for it."""
+    if item.config.getoption("--tier") not in ("system", "deep") or "PYTEST_XDIST_WORKER" not in os.environ:
         return (yield)
     shared = Path(item.config.option.basetemp).parent
     with open(shared / "running.lock", "a") as running:

@@ -18,10 +18,14 @@ from .trial import Cell, check
 from .users import WWW
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
+# Up to 550 log lines a second take both cores. With less, the receivers fall behind by more than `ARRIVAL_S`.
+each_mishap = pytest.mark.parametrize(
+    "mishap", [pytest.param(name, marks=[pytest.mark.alone] if name == "logs" else []) for name in MISHAPS]
+)
 
 
 @pytest.mark.seeds(system=1)
-@pytest.mark.parametrize("mishap", MISHAPS)
+@each_mishap
 def test_each_job_on_one_site(place: Path, mishap: str, seed: int) -> None:
     random = Random(f"{mishap} {seed}")
     cells = [Cell(job, random.choice(SITES)) for job in JOBS]
@@ -31,7 +35,7 @@ def test_each_job_on_one_site(place: Path, mishap: str, seed: int) -> None:
 
 @pytest.mark.seeds(deep=1)
 @pytest.mark.parametrize("rights", sorted({site.rights for site in SITES}))
-@pytest.mark.parametrize("mishap", MISHAPS)
+@each_mishap
 def test_each_job_on_all_sites(place: Path, mishap: str, rights: str, seed: int) -> None:
     cells = [Cell(job, site) for job in JOBS for site in SITES if site.rights == rights]
     Random(seed).shuffle(cells)
