@@ -320,8 +320,9 @@ def _withheld(world: World, entry: Entry) -> int:
 def _concurrent(wanted: Entry, written: list[Entry]) -> list[Entry]:
     """The members' versions that were in a conflict which the author of the wanted one has missed."""
     kinds = (wanted.kind, Kind.TOMBSTONE) if wanted.kind in (Kind.FILE, Kind.DIR) else ()
-    alike = [one for one in written if one.kind in kinds]
-    conflicts = ((one, other) for one, other in permutations(alike, 2) if not _saw(one, other) and not _saw(other, one))
+    rivals = written if wanted.kind is Kind.DIR else [one for one in written if one.kind in kinds]
+    pairs = ((one, other) for one, other in permutations(rivals, 2) if one.kind in kinds)
+    conflicts = ((one, other) for one, other in pairs if not _saw(one, other) and not _saw(other, one))
     return [one for one, other in conflicts if not one.found and not (_saw(wanted, one) and _saw(wanted, other))]
 
 
