@@ -12,7 +12,7 @@ from blake3 import blake3
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, as_written, name, parent
 from l2sync.modtree.merge import is_conflict_copy, is_copy
 from l2sync.modtree.replicas import lineage
-from l2sync.modtree.rights_version import was_confined
+from l2sync.modtree.rights_version import has_merge_mark, was_confined
 
 from .busy import no_batch_given_up
 from .host import Host
@@ -310,7 +310,8 @@ def _without_chmods(world: World, latest: list[Entry]) -> list[Entry]:
 
 def _withheld(world: World, entry: Entry) -> int:
     """The mode bits that a confined entry may lose: those of a class that a directory above it has kept out."""
-    if not was_confined(entry, None):
+    is_derived = entry.found and is_copy(entry) and has_merge_mark(entry.version)  # as the copy of a confined file is
+    if not (was_confined(entry, None) or is_derived):
         return 0
     log = world.ledger.version_log
     modes = (one.mode for path in ancestors(entry.path) for one in log.written.get(path, ()) if one.kind is Kind.DIR)
