@@ -526,6 +526,12 @@ def test_no_secret_is_shown_whoever_meets_whom(tmp_path, seed):
 
 
 @pytest.mark.system
+def test_an_opening_overtakes_no_outdated_file_that_is_on_its_way(tmp_path):
+    """With this seed, a new secret is still being staged when its narrowing and the opening have arrived."""
+    test_no_secret_is_shown_whoever_meets_whom(tmp_path, 956485309)
+
+
+@pytest.mark.system
 def test_a_joining_host_s_file_is_not_opened_by_a_member_whose_closing_has_lost(tmp_path):
     with closing(WatchedWorld(tmp_path, 34)) as world:
         world.hidden = {USER: b"2" + SECRET}

@@ -56,7 +56,7 @@ class BatchCommits:
     ) -> None:
         self.ctx = context
         self.commit_queue = CommitQueue(batches)
-        self.opening_gate = OpeningGate(context)
+        self.opening_gate = OpeningGate(context, batches)
         self._batches = batches
         self._staging = staging
         self._receive_budget = receive_budget

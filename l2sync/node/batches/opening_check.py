@@ -6,7 +6,19 @@ from dataclasses import dataclass, field
 
 from l2sync.cluster import Peer
 from l2sync.frames import Piece
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, as_written, child_path, merge, parent, tree_path
+from l2sync.modtree import (
+    ROOT,
+    Entry,
+    Kind,
+    TreePath,
+    ancestors,
+    as_written,
+    child_path,
+    directories_above,
+    merge,
+    parent,
+    tree_path,
+)
 from l2sync.modtree import Piece as TreePiece
 from l2sync.modtree.opened_directory import shows, takes_away
 from l2sync.modtree.packed_entries import PackedEntries
@@ -44,6 +56,8 @@ class OpeningCheck:
     began: int
     is_behind: bool
     """Whether this node may have missed a file and its removal. It needs the tombstone, to pass it on in time."""
+    overtaken: dict[TreePath, set[bytes]]
+    """The digests of the files below the openings that the peer's earlier batches are still to bring."""
     due: int = 0
     """When the next request may be sent."""
     deferred: dict[TreePath, Entry] = field(default_factory=dict)
@@ -84,10 +98,11 @@ class OpeningCheck:
         digests = {tree_path(child_path(place[0], child)): digest for child, digest, _ in piece.names}
         found = tree.differences(TreePiece(*place, piece.total, piece.buckets, piece.names), listed=False)
         deeper = (place for place in found.deeper if len(place[1]) < MAX_PREFIX)
-        self.probe.places += (place for place in deeper if self.is_behind or tree.has_children(place[0]))
+        above = directories_above(self.overtaken)
+        self.probe.places += (one for one in deeper if self.is_behind or one[0] in above or tree.has_children(one[0]))
         for path, is_unknown in found.ask:
-            is_compared = (self.is_behind or not is_unknown) and not (exclude(path) or shared.setup.exclude(path))
-            if is_compared and any(digests.get(path, b"")):
+            is_compared = self.is_behind or not is_unknown or path in self.overtaken
+            if is_compared and not (exclude(path) or shared.setup.exclude(path)) and any(digests.get(path, b"")):
                 self._differences.setdefault(path, _Difference(digests[path]))
         self.unsent.update(path for path in found.lacking if shared.joining or not shared.may_send(path))
         unreadable = (path for path in found.offer if not any(digests[path]) and not tree.has_children(path))
@@ -113,7 +128,7 @@ class OpeningCheck:
         for path, difference in self._differences.items():
             if parent(path) in decided:
                 continue
-            if self._is_outdated(mine := plan.view(path), difference):
+            if self._is_outdated(path, mine := plan.view(path), difference):
                 found.update(dict.fromkeys(self._showing(path, mine), path))
                 if self.openings.keys() & ancestors(path) <= found.keys():
                     decided.add(parent(path))
@@ -128,14 +143,16 @@ class OpeningCheck:
         mine, difference = self.shared.tree.get(entry.path), self._differences.get(entry.path)
         if difference is None or ((mine is None or mine.deleted) and not entry.deleted):
             return False
-        return self._is_outdated(mine, difference) and bool(self._showing(entry.path, mine))
+        return self._is_outdated(entry.path, mine, difference) and bool(self._showing(entry.path, mine))
 
-    def _is_outdated(self, mine: Entry | None, difference: _Difference) -> bool:
-        """Whether the peer has, or may have, removed, replaced or narrowed this node's entry."""
+    def _is_outdated(self, path: TreePath, mine: Entry | None, difference: _Difference) -> bool:
+        """Whether the peer has, or may have, removed, replaced or narrowed this node's entry, or one on its way."""
         theirs = difference.theirs
         if mine is not None and digest_in_pieces(mine) == difference.digest:
             return False
         if mine is None or mine.deleted:
+            if self.overtaken.get(path, set()) - {difference.digest} and (theirs is None or is_news(mine, theirs)):
+                return True
             return self.is_behind and (theirs is None or (theirs.deleted and is_news(mine, theirs)))
         if (failure := self.shared.path_failures.failing.get(mine.path)) is not None and failure.in_use:
             return False

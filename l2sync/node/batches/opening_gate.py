@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from itertools import count
 
 from l2sync.base.deadlines import earliest
@@ -13,9 +13,10 @@ from l2sync.frames import Digests
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, as_written, covers, merge, parent
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
-from l2sync.modtree.opened_directory import exposes, opens, relies_on, shows
+from l2sync.modtree.opened_directory import FILES, exposes, opens, relies_on, shows
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.node.api import BatchKey
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
@@ -28,7 +29,7 @@ from .obsolete_entries import merge_rule
 from .opening_check import OpeningCheck
 from .partial_peers import hidden_from
 from .pointer_filter import CATCHING_UP, without_early_pointers
-from .probe import Probe
+from .probe import Probe, digest_in_pieces
 
 _RETRY = SECOND
 _REPORT_AFTER = 2 * SECOND
@@ -44,8 +45,9 @@ class OpeningGate(Component):
     which a sender puts its changes. Invariant: a path is among the openings of at most one check.
     """
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, batches: Mapping[BatchKey, IncomingBatch]) -> None:
         self.ctx = context
+        self._batches = batches
         self._numbers = count(1)
         self._checks: list[OpeningCheck] = []
 
@@ -82,8 +84,20 @@ class OpeningGate(Component):
         if unchecked and (peer := self.ctx.cluster.cluster_state.sessions.get(batch.key[0])) is not None:
             probe = Probe(peer.session, next(self._numbers), [])
             is_behind = not (shared.caught_up.with_peer(peer, batch.number) or shared.joining)
-            self._checks.append(OpeningCheck(shared, peer, batch.number, probe, unchecked, now, is_behind))
+            overtaken = self._overtaken(batch, unchecked.keys())
+            self._checks.append(OpeningCheck(shared, peer, batch.number, probe, unchecked, now, is_behind, overtaken))
             self._probe(self._checks[-1], False, now)
+        return found
+
+    def _overtaken(self, batch: IncomingBatch, openings: Set[TreePath]) -> dict[TreePath, set[bytes]]:
+        """See `OpeningCheck.overtaken`."""
+        found = dict[TreePath, set[bytes]]()
+        for other in self._batches.values():
+            if other.shared is batch.shared and other.key[0] == batch.key[0] and other.number < batch.number:
+                below = {path for path in other.relevant.paths if not openings.isdisjoint(ancestors(path))}
+                for entry in other.relevant.unpacking_at(below).exceptions:
+                    if entry.path in below and entry.kind in FILES:
+                        found.setdefault(entry.path, set()).add(digest_in_pieces(entry))
         return found
 
     def admit(
