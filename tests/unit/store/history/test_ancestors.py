@@ -237,7 +237,7 @@ def test_a_directory_stays_closed_while_one_below_it_cannot_be_closed(two: Pair)
     (b.root / "top/closed/sub").chmod(0o775)  # not scanned yet
     result = b.receive(a, a.scan())
     assert not can_read(b)
-    assert "until top/closed/sub is closed" in result.failed[TreePath(b"top/closed")]
+    assert TreePath(b"top/closed") in result.changed and not result.failed, "it comes again after the scan"
 
 
 def test_the_root_counts(two: Pair) -> None:
