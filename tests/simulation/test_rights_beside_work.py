@@ -110,3 +110,19 @@ def test_sites_that_change_hands_one_after_the_other_do_not_wait_for_each_other(
             world.scan(0)
     world.scan(0)
     world.converge(10)
+
+
+@pytest.mark.system
+def test_a_site_changes_hands_while_its_new_file_is_on_its_way(world):
+    site = world.disks[0].root / "site"
+    site.mkdir(0o700)
+    os.chown(site, FORMER_OWNER, 0)
+    world.scan(0)
+    world.converge()
+    write(site / "new", random.Random(0).randbytes(5_000_000))
+    world.scan(0)
+    for path in (site / "new", site):
+        os.chown(path, USER, 0)
+        world.scan(0)
+    world.converge(10)
+    assert {(disk.root / path).stat().st_uid for disk in world.disks for path in ("site", "site/new")} == {USER}

@@ -141,7 +141,8 @@ class OpeningCheck:
     def awaits(self, entry: Entry) -> bool:
         """Whether an opening waits for the path of an entry that is about to be committed."""
         mine, difference = self.shared.tree.get(entry.path), self._differences.get(entry.path)
-        if difference is None or ((mine is None or mine.deleted) and not entry.deleted):
+        is_new = (mine is None or mine.deleted) and not entry.deleted
+        if difference is None or (is_new and entry.path not in self.overtaken):
             return False
         return self._is_outdated(entry.path, mine, difference) and bool(self._showing(entry.path, mine))
 
