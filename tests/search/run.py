@@ -198,7 +198,10 @@ async def _converge(world: World, calm_s: float) -> None:
 
 
 def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None:
-    """End the run without a fault if the trees differ only in directories that a status names, and that must wait."""
+    """End the run without a fault if the trees differ only in directories that must wait.
+
+    Paths above and below those may wait with them. A status must name each.
+    """
     refused = {
         failure.path
         for host, status in zip(world.hosts, statuses, strict=True)
@@ -206,7 +209,8 @@ def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None
         if "by hand" in failure.reason and would_hand_over(world, host, failure.path)
     }
     failing = {failure.path for status in filter(None, statuses) for failure in status.trees[0].failing}
-    refused |= failing.intersection(above for path in refused for above in ancestors(path))  # they wait for those
+    waiting = {path for path in failing if not refused.isdisjoint(ancestors(path))}
+    refused |= waiting | failing.intersection(above for path in refused for above in ancestors(path))
     if refused and world.difference(refused) is None:
         reason = "convergence: a private directory is replaced beside a write in it, and a local user may have done so"
         world.exempt[reason] = world.excused[reason] = 1
