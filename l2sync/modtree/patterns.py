@@ -74,7 +74,7 @@ def read_patterns(text: bytes) -> tuple[list[Pattern], list[tuple[int, bytes, st
     found: list[Pattern] = []
     bad: list[tuple[int, bytes, str]] = []
     spent, expendable = 0, False
-    for number, line in _lines(text):
+    for number, line in pattern_lines(text):
         if (mark := _MARK.fullmatch(line)) is not None:
             expendable = mark[1] == b"expendable"
             continue
@@ -124,7 +124,7 @@ def parse(line: bytes) -> Pattern:
     return Pattern(line, negative, directories, by_name, expression)
 
 
-def _lines(text: bytes) -> Iterator[tuple[int, bytes]]:
+def pattern_lines(text: bytes) -> Iterator[tuple[int, bytes]]:
     """Number and content of each line that is a pattern or a mark, trimmed like git does."""
     for number, line in enumerate(text.removeprefix(_BOM).split(b"\n"), 1):
         line = _trimmed(line.removesuffix(b"\r"))
