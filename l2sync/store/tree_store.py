@@ -30,6 +30,7 @@ from .history.quarantine import set_aside
 from .history.versions import Versions
 from .ignore.excluded_rows import forget_excluded
 from .ignore.matcher import IgnoreMatcher
+from .ignore.root_paths import root_paths
 from .index.index import Index
 from .index.owner_switch import open_index, take_over
 from .index.positions import drop_positions
@@ -79,7 +80,8 @@ class TreeStore:
         """All entries that the agent knows of the tree, with the signatures of their files."""
         self.guard = guard
         """Decides whether the tree's root can be trusted now."""
-        self.ignore_rules = IgnoreMatcher(options.patterns, options.ignore_file, index, exclude_of(options))
+        roots = root_paths(guard.root)
+        self.ignore_rules = IgnoreMatcher(options.patterns, options.ignore_file, index, exclude_of(options), roots)
         """The rules in force: those of the configuration, and those of ignore files in the tree."""
         self.trust = Privileges(options.privileged, index, options.withheld, name)
         """Decides which entries of other hosts are refused."""

@@ -5,11 +5,12 @@ match.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
 
 from l2sync.modtree import PRIVATE, ROOT, TreePath, ancestors, is_too_long, name, parent
 from l2sync.modtree.exclude_rules import ExcludeRules
+from l2sync.modtree.pattern_mistakes import mistakes_in
 from l2sync.modtree.patterns import MOST_BYTES, Pattern, read_patterns
 from l2sync.modtree.rule_set import Rules
 from l2sync.store.fs.descriptor import opened
@@ -39,7 +40,9 @@ class IgnoreMatcher:
         obeyed: Obeyed = "root",
         memory: Memory | None = None,
         exclude: Iterable[str] = (),
+        roots: Sequence[str] = (),
     ) -> None:
+        self._roots = roots
         self.exclude = ExcludeRules(exclude)
         """The paths that this host does without. They count as ignored, and are never expendable."""
         self._memory = memory
@@ -55,7 +58,7 @@ class IgnoreMatcher:
         """Set the patterns of the configuration, and which of the tree's own files count."""
         self._configured, self._misconfigured = read_patterns(b"\n".join(map(os.fsencode, patterns)))
         self._file = IgnoreFile(obeyed, self._memory)
-        self._nested = NestedIgnoreFiles(obeyed, self._memory)
+        self._nested = NestedIgnoreFiles(obeyed, self._memory, self._roots)
         self._anybodys = obeyed == "any"
         self._compile()
         self._warn()
@@ -172,6 +175,7 @@ class IgnoreMatcher:
 
     def _compile(self) -> None:
         first, self._bad = read_patterns(self._file.text)
+        self._mistakes = mistakes_in(self._file.text, self._roots)
         alone = self._alone = self._joined(first)
 
         @lru_cache(_MOST_SETS)
@@ -196,6 +200,8 @@ class IgnoreMatcher:
         lines += [(_place(ROOT), *fault) for fault in self._bad]
         lines += [(_place(place), *fault) for place, faults in sorted(nested.bad.items()) for fault in faults]
         told += [f"{where}, line {at}: {_shown(line[:80])} is skipped: {why}" for where, at, line, why in lines]
+        mistakes = [(ROOT, self._mistakes), *sorted(nested.mistakes.items())]
+        told += [f"{_place(place)}, {one}" for place, found in mistakes for one in found]
         more = len(told) - _MOST_WARNINGS
         self.warnings = (*told[:_MOST_WARNINGS], *([f"and {more:,} more"] if more > 0 else []))
 

@@ -10,8 +10,11 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import os
+from collections.abc import Sequence
 
 from l2sync.modtree import ROOT, TreePath, ancestors
+from l2sync.modtree.pattern_mistakes import mistakes_in
 from l2sync.modtree.patterns import MOST_BYTES, read_patterns
 from l2sync.native.batch_loops import are_missing
 
@@ -31,7 +34,8 @@ Above = tuple[tuple[TreePath, bytes], ...]
 class NestedIgnoreFiles:
     """The patterns in force of all nested ignore files. ``memory``: where they are stored; None: nowhere."""
 
-    def __init__(self, obeyed: Obeyed, memory: Memory | None) -> None:
+    def __init__(self, obeyed: Obeyed, memory: Memory | None, roots: Sequence[str] = ()) -> None:
+        self._roots = roots
         self._obeyed = obeyed
         self._memory = memory
         self._files: dict[TreePath, IgnoreFile] = {}
@@ -45,6 +49,8 @@ class NestedIgnoreFiles:
         """By directory, why its file doesn't count as it is now."""
         self.bad: dict[TreePath, list[tuple[int, bytes, str]]] = {}
         """By directory, the faulty lines: number, line, reason."""
+        self.mistakes: dict[TreePath, list[str]] = {}
+        """By directory, the valid lines that were probably meant otherwise, in words."""
         self._beyond: set[TreePath] = set()
         self._unsaved = False
         stored = _unpacked(memory.meta(_KEY) or "{}" if memory is not None else "{}")
@@ -98,6 +104,8 @@ class NestedIgnoreFiles:
             self._weighed[place] = sum(len(place) + len(one.line) for one in good), file.text
         if bad:
             self.bad[place] = bad[:_MOST_BAD]
+        if mistakes := mistakes_in(file.text, [f"{root}/{os.fsdecode(place)}" for root in self._roots]):
+            self.mistakes[place] = mistakes
         if file.trouble is not None:
             self.troubles[place] = file.trouble
         self._unsaved = True
@@ -111,7 +119,7 @@ class NestedIgnoreFiles:
         if (file := self._files.pop(place, None)) is not None:
             self._bytes -= len(file.text)
             self._unsaved = True
-        for known in (self._weighed, self.troubles, self.bad):
+        for known in (self._weighed, self.troubles, self.bad, self.mistakes):
             known.pop(place, None)
         self._beyond.discard(place)
 
