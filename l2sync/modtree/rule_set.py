@@ -6,6 +6,7 @@ RE2 doesn't backtrack: a path costs at most its length times that of the pattern
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import cached_property, lru_cache
 
 import re2
 
@@ -13,6 +14,8 @@ from .patterns import Pattern
 
 _MEMORY = 32 << 20
 """Bytes that one set of patterns may take, including its cache of states."""
+_MAX_SEARCHED = 64
+"""The most patterns that `may_match` searches for, since it compiles them a second time."""
 
 
 def _options(memory: int) -> re2.Options:
@@ -35,6 +38,22 @@ class Rules:
         paths = [at for at, one in enumerate(self.patterns) if not one.by_name]
         self._names = _Expressions([self.patterns[at].expression for at in names], names, memory) if names else None
         self._paths = _Expressions([self.patterns[at].expression for at in paths], paths, memory) if paths else None
+        self.may_match_above = lru_cache(256)(self.may_match)
+        """`may_match` for the path of a directory, which is asked for each file in it."""
+
+    @cached_property
+    def _any_name(self) -> _Expressions | None:
+        if self._paths is not None or len(self.patterns) > _MAX_SEARCHED:
+            return None
+        either = b"|".join(one.expression for one in self.patterns)
+        return _Expressions([b"(?:.*/)?(?:" + either + b")(?:/.*)?"], [0], _MEMORY)
+
+    def may_match(self, names: bytes) -> bool:
+        """False if no pattern matches a path that ends in one of these names, which slashes separate.
+
+        One search for all costs far less than a match for each.
+        """
+        return bool(self.patterns) and (self._any_name is None or bool(self._any_name.matching(names)))
 
     def last(self, path: bytes, directory: bool) -> int | None:
         """The index (from 0) of the last pattern that matches the path itself; None if none does."""

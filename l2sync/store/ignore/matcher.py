@@ -125,9 +125,10 @@ class IgnoreMatcher:
         rules = self._rules(path)
         return bool(rules.patterns) and rules.ignores(path, directory)
 
-    def has_rules_for(self, path: TreePath) -> bool:
-        """Whether any pattern applies to this path, and so to the others in its directory."""
-        return bool(self._rules(path).patterns or self.exclude.text)
+    def has_rules_for(self, path: TreePath, names: Iterable[bytes]) -> bool:
+        """Whether a pattern may match one of these names in the directory of this path."""
+        rules = self._rules(path)
+        return bool(self.exclude.text or (rules.patterns and rules.may_match(b"/".join(names))))
 
     def why(self, path: TreePath, directory: bool) -> str | None:
         """The pattern that ignores a path or a directory above it, and where it is written; None if none does."""
@@ -160,7 +161,8 @@ class IgnoreMatcher:
 
     def any_above(self, path: TreePath) -> bool:
         """Whether a directory above the path is ignored."""
-        if not (self._alone.patterns or self._nested.any_patterns or self.private or self.exclude.text):
+        may_match = self._alone.patterns and self._alone.may_match_above(path.rpartition(b"/")[0])
+        if not (may_match or self._nested.any_patterns or self.private or self.exclude.text):
             return path.startswith(PRIVATE + b"/")
         at = path.find(b"/")
         while at >= 0:

@@ -58,7 +58,7 @@ class FileSizes:
         """The files and the directories with these names that are not ignored."""
         prefix = directory and directory + b"/"
         files, directories = SignedFiles(), list[TreePath]()
-        has_rules = self._ignore.has_rules_for(TreePath(prefix + names[0]))
+        has_rules = self._ignore.has_rules_for(TreePath(prefix + names[0]), names)
         for name, signed in zip(names, read_signatures(fd, names), strict=True):
             path, mode = TreePath(prefix + name), signed_mode(signed)
             if stat.S_ISREG(mode) and not (has_rules and self._ignore(path, False)):

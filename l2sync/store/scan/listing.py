@@ -142,7 +142,7 @@ class Listing:
             for name, directory in names
             if not directory and len(name) <= MAX_NAME and name.find(COPY_MARK) < 0
         }
-        if files and (not prefix or self._ignore.has_rules_for(next(iter(files)))):
+        if files and (not prefix or self._ignore.has_rules_for(next(iter(files)), files.values())):
             kept = (child for child in files if not (self._ignore(child, False) or leads_to_private(child)))
             return {child: files[child] for child in kept}
         return files

@@ -1,0 +1,28 @@
+"""The ignore patterns that a new tree gets: the work files of package managers and editors.
+
+Such a file belongs to one run of a program on one host. If it is synced, the same program on another host renames or
+removes it under the first one's hands. What programs leave of a user's own files is content, and is not listed:
+`*.dpkg-old`, `*.dpkg-bak`, `*.ucf-old`, `*.rpmsave`, `*.rpmorig`, `*.save` and `*~`. Nor is vim's probe `4913`, since
+any numbered upload may have that name.
+"""
+
+WORK_FILES = (
+    # As on one file system, they go with their directory. Otherwise a forgotten swap file would keep it on one host.
+    "# l2sync: expendable",
+    "*.dpkg-new",
+    "*.dpkg-tmp",
+    "*.dpkg-dist",
+    "*.dpkg-remove",  # this and the next: dpkg-maintscript-helper(1), between preinst and postinst
+    "*.dpkg-backup",
+    "*.ucf-new",
+    "*.ucf-dist",
+    "*.rpmnew",
+    "*;[6-9a-f]" + "[0-9a-f]" * 7,  # rpm appends the time of its transaction; no date such as 20270104 matches
+    "*.apk-new",
+    ".apk." + "?" * 48,  # a hash of package and path
+    ".*.sw[m-p]",  # vim counts down from .swp, which is also nano's lock; .swf and .swc are content
+    ".#*",  # this and the next: the lock and the auto-save file of Emacs
+    "\\#*#",
+    # So that patterns which users append are not expendable.
+    "# l2sync: precious",
+)
