@@ -148,6 +148,21 @@ class OtherTreeInfo(msgspec.Struct, frozen=True):
     nodes: tuple[str, ...] = ()
 
 
+class SettingDifference(msgspec.Struct, frozen=True):
+    """A tree's setting that is meant to be equal, and is ``here`` on this node, but ``there`` on the ``nodes``.
+
+    Either shell command aligns them: ``run_there`` on each of the nodes, or ``run_here`` on this one.
+    """
+
+    tree: str = ""
+    key: str = ""
+    here: str | int | bool | tuple[str, ...] | None = None
+    there: str | int | bool | tuple[str, ...] | None = None
+    nodes: tuple[str, ...] = ()
+    run_there: str = ""
+    run_here: str = ""
+
+
 class RefusalInfo(msgspec.Struct, frozen=True):
     """Another node can't put ``count`` paths in place that this node has. ``path`` is one of them, with its reason."""
 
@@ -383,3 +398,5 @@ class Status(msgspec.Struct, frozen=True):
     """The cluster's name. Empty: an older agent, which does not report it."""
     other_trees: tuple[OtherTreeInfo, ...] = ()
     """The trees that other nodes have, and this one has not."""
+    setting_differences: tuple[SettingDifference, ...] = ()
+    """Settings of trees that are meant to be equal, and differ on online nodes later than 0.3.0; 16 at the most."""

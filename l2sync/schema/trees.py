@@ -15,6 +15,9 @@ ADOPTED_KEYS = (
     "tombstone_days",
     "keep_versions_days",
     "ignore",
+    "settle_ms",
+    "close_wait_s",
+    "brake_grace_s",
 )
 """The settings that a further host takes from the cluster."""
 GUARD_KEYS = (
