@@ -167,6 +167,9 @@ class TreeSection(msgspec.Struct, frozen=True):
 
     Patterns after the line `# l2sync: expendable` name ignored files that are deleted with their directory when another
     node deletes it. `# l2sync: precious` ends that list.
+
+    `l2sync init` and `l2sync tree add` write patterns for the work files of package managers and editors. To keep them,
+    add yours with `l2sync config set --add`.
     """
     ignore_file: Literal["root", "any", "none"] = "root"
     """Which `.l2syncignore` files count. `root` means those that belong to root (or the agent's user) and that nobody
@@ -587,9 +590,13 @@ def _exclude_faults(tree: TreeSection) -> Iterator[str]:
     if not tree.exclude:
         return
     from l2sync.modtree.exclude_rules import exclude_faults  # see `pattern_faults`
+    from l2sync.modtree.pattern_mistakes import find_mistake
 
-    yield from list(pattern_faults(tree.exclude)) or exclude_faults(tree.exclude)
     root = os.path.normpath(tree.path)
+    for reason in list(pattern_faults(tree.exclude)) or exclude_faults(tree.exclude):
+        pattern = next((one for one in tree.exclude if reason == f"{one!r} matches no path"), "")
+        mistake = find_mistake(pattern, [root]) if pattern else None
+        yield f"{reason}: {mistake.remedy}" if mistake else reason
     for pattern in tree.exclude:
         if pattern.startswith(root + "/") and (relative := pattern.removeprefix(root)) != "/":
             yield f"{pattern!r} begins with the tree's path, but a leading / stands for its root: write {relative!r}"

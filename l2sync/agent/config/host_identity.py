@@ -19,6 +19,7 @@ from l2sync.store.root.first_release import synced_by_first_release
 
 from .errors import Fault
 from .file import Config, TreeSection
+from .pattern_warnings import status_warnings
 from .tree_settings import tree_options
 
 OF_A_HOST = (
@@ -61,7 +62,8 @@ def options_on_host(config: Config, tree: TreeSection) -> TreeOptions:
     )
     root = os.path.realpath(tree.path)
     options = replace(options, withheld=tuple(TreePath(os.fsencode(os.path.relpath(_place(one), root))) for one in own))
-    return replace(options, warnings=(f"{_warning(config, found)}; {_DECIDE}",)) if found else options
+    of_identity = [f"{_warning(config, found)}; {_DECIDE}"] if found else []
+    return replace(options, warnings=(*of_identity, *status_warnings(tree)))
 
 
 def _own(config: Config) -> list[str]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from l2sync.agent.config.file import Config, TreeSection
+from l2sync.agent.config.template import written_settings
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.host.join_marks import is_joining
 from l2sync.schema.trees import ADOPTED_KEYS, GUARD_KEYS, PeerTree, TreeSettings
@@ -35,7 +36,12 @@ class ClusterTree:
         """The holder whose settings count: a member that agrees with most others, and if possible tells all."""
         members = [tree for tree in self.holders if not tree.joining] or self.holders
         votes = Counter(map(_agreed, members))
-        return min(members, key=lambda one: (-votes[_agreed(one)], one.root is None, not one.path), default=None)
+        alike = Counter(map(_adopted, members))
+        return min(
+            members,
+            key=lambda one: (-votes[_agreed(one)], one.root is None, not one.path, -alike[_adopted(one)]),
+            default=None,
+        )
 
     @property
     def may_exist(self) -> bool:
@@ -45,9 +51,9 @@ class ClusterTree:
     def settings(self) -> TreeSettings:
         """The values that override those of a new tree. None: the default."""
         known = self.source.settings if self.source else {}
-        taken = {key: known[key] for key in ADOPTED_KEYS if key in known and known[key] != getattr(_DEFAULTS, key)}
-        if "conflicts" in known:
-            taken["conflicts"] = known["conflicts"]
+        taken = written_settings({key: known[key] for key in ADOPTED_KEYS if key in known})
+        if self.source is not None:  # a tree that exists gets no patterns that its hosts are not known to have
+            taken.setdefault("ignore", None)
         if self.may_exist:  # the lowest limit of any host removes conflict copies on all
             taken.setdefault("max_conflicts", None)
         return taken
@@ -80,6 +86,10 @@ def _unmet(config: Config) -> set[str]:
     """A name for the hosts that an invited host has yet to meet; empty if it is not waiting for any."""
     file, state_dir = Path(config.file), Path(config.node.state_dir)
     return {"the inviting host"} if all(is_joining(file, state_dir, tree.name) for tree in config.trees) else set()
+
+
+def _adopted(tree: PeerTree) -> tuple[object, ...]:
+    return tuple(tree.settings.get(key) for key in ADOPTED_KEYS)
 
 
 def _agreed(tree: PeerTree) -> tuple[object, ...]:

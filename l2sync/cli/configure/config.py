@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
@@ -13,22 +13,25 @@ from msgspec.structs import FieldInfo
 
 from l2sync.agent.config.default_paths import DEFAULT_STATE_DIR
 from l2sync.agent.config.file import Config
+from l2sync.agent.config.shared_settings import SHARED_KEYS, with_items
 from l2sync.agent.config.toml_text import parse_toml
 from l2sync.agent.preview import has_index
 from l2sync.agent.tree_state import has_marker
 from l2sync.cli.base.changes import say_unchanged
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say, say_json
-from l2sync.cli.setup.config_edit import Value, assignment, literal, read_editable, value_in, with_value
+from l2sync.cli.setup.config_edit import Value, assignment, change_text, literal, read_editable, value_in, with_value
 
 from .keys import all_fields, converted, find_field, parse_value
 from .local_agent import LocalAgent
 from .options import dry_run_option, json_option, pass_agent, reporting
+from .other_hosts import compare_hosts
+from .pattern_advice import advise_on_patterns
 from .transaction import Transaction, transaction
 from .tree_add import require_separate
 
-_AGREED = ("cluster.name", "cluster.ethertype", ".owners", ".conflicts", ".tombstone_days")
-"""The ends of the keys that must be the same on all hosts."""
+_AGREED = ("cluster.name", "cluster.ethertype")
+"""Hosts that differ in one of these don't hear each other."""
 
 
 @click.group()
@@ -81,12 +84,15 @@ def set_(agent: LocalAgent, key: str, words: tuple[str, ...], add: bool, dry_run
 
     \b
         l2sync config set cluster.max_rate 200Mbit
-        l2sync config set tree.www.ignore '*.swp' cache/
+        l2sync config set --add tree.www.ignore '*.log' cache/
 
-    The file keeps its comments, owner and mode. If the agent refuses the change, the file is put back.
+    Only this host changes. For a tree's setting that is meant to be equal, the command names the hosts that differ, and
+    the line to run there. The file keeps its comments, owner and mode. If the agent refuses the change, the file
+    is put back.
     \f
     Under systemd, the command restarts the agent if a reload is not enough, and reloads the gate. A tree's `path` and
-    `node.state_dir` can be set after the directory has been moved.
+    `node.state_dir` can be set after the directory has been moved. A pattern that can match nothing, or looks like
+    several, is set as it is, with a warning.
 
     Exit status 64: there is no such key; 78: the value is wrong, or does not fit this host; 1: the agent refuses it.
     """
@@ -95,7 +101,8 @@ def set_(agent: LocalAgent, key: str, words: tuple[str, ...], add: bool, dry_run
         if len(words) > 1 and words[0] == "=":  # as in the file, and as `get` prints it
             words = words[1:]
         value = parse_value(field, words)
-        report |= _change(change, key, _extended(change, key, field, value) if add else value, dry_run)
+        added = (value if isinstance(value, list) else [value]) if add else []
+        report |= _change(change, key, _extended(change, key, field, added) if add else value, dry_run, added)
 
 
 @config.command()
@@ -121,38 +128,48 @@ def _effective(document: Mapping[str, Any], key: str, field: FieldInfo) -> Any:
     return field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
 
 
-def _extended(change: Transaction, key: str, field: FieldInfo, value: object) -> list[Any]:
-    """The list that is in force for a key, and the items of ``value`` that it lacks. Raises Failure."""
+def _extended(change: Transaction, key: str, field: FieldInfo, items: list[Any]) -> list[Any]:
+    """The list that is in force for a key, and the items that it lacks. Raises Failure."""
     try:
         converted(field, [])
     except (ValueError, msgspec.ValidationError):
         raise Failure(f"{key} is not a list; leave out --add", Code.USAGE) from None
     old = _effective(change.document, key, field) or []
-    items = list(old) if isinstance(old, list | tuple) else [old]
-    return items + [item for item in (value if isinstance(value, list) else [value]) if item not in items]
+    return with_items(old if isinstance(old, list | tuple) else [old], items)
 
 
-def _change(change: Transaction, key: str, value: Value | None, dry_run: bool) -> dict[str, object]:
-    """Set a key, or remove it. Returns the result for --json. Raises Failure, ConfigError."""
+def _change(
+    change: Transaction, key: str, value: Value | None, dry_run: bool, added: Sequence[str] = ()
+) -> dict[str, object]:
+    """Set a key, or remove it. ``added``: the items of --add. Returns the result for --json.
+
+    Raises Failure, ConfigError.
+    """
     old = value_in(change.document, key)
     changed = old != value or type(old) is not type(value)  # 1 is not true
     if changed:
         if key.startswith("tree.") and key.endswith(".name"):
             raise Failure("another name makes it another tree: use l2sync tree remove and l2sync tree add", Code.USAGE)
         text = with_value(change.text, key, value, change.file)
-        _require_moved(change, key, old, change.check(text))
+        new = change.check(text)
+        _require_moved(change, key, old, new)
         notes = [] if dry_run else change.commit(text)
-        action = f"unset {key}" if value is None else f"set {assignment(key, value)}"
-        was = "" if old is None else f" (was {literal(old)})"
-        say([f"{'would ' * dry_run}{action} in {change.file}{was}", *notes])
-        if key.endswith(_AGREED):
+        was = "" if old is None or added else f" (was {literal(old)})"
+        say([f"{'would ' * dry_run}{change_text(key, value)} in {change.file}{was}", *notes])
+        if key in _AGREED:
             say("All hosts must have the same value: repeat this command on the others.")
     else:
-        change.config()
+        new = change.config()
         if not dry_run and (pending := change.agent.reload()):  # the file may have been edited without a reload
             say(pending, err=True)
         say_unchanged(f"{key} is not set" if value is None else assignment(key, value))
-    return {"key": key, "value": value, "old": old, "changed": changed}
+    report: dict[str, object] = {"key": key, "value": value, "old": old, "changed": changed}
+    table, _, name = key.rpartition(".")
+    for tree in (tree for tree in new.trees if table == f"tree.{tree.name}"):
+        if name in SHARED_KEYS:
+            report |= compare_hosts(change.agent, tree, name, added)
+        advise_on_patterns(tree, name, old if isinstance(old, list) else [])
+    return report
 
 
 def _require_moved(change: Transaction, key: str, old: object, new: Config) -> None:

@@ -71,8 +71,9 @@ def add(
     If a host is away that may have NAME, the tree sends nothing until it has met one that has, or until
     `l2sync approve NAME`.
     \f
-    A new tree gets the values that `l2sync init` writes. A further host takes `owners`, `conflicts`, `max_conflicts`,
-    `tombstone_days`, `keep_versions_days` (unless it is 0) and `ignore`; from an agent of 0.2.0 only the first two.
+    A new tree gets the values that `l2sync init` writes, which ignore the work files of package managers and editors. A
+    further host takes `owners`, `conflicts`, `max_conflicts`, `tombstone_days`, `keep_versions_days`, `ignore`,
+    `settle_ms`, `close_wait_s` and `brake_grace_s`; from 0.3.0 only the first six, and from 0.2.0 the first two.
     Settings that give rights or lower a guard, such as `privileged` and `brake_ignore`, are named, but not taken. If
     the cluster's `ignore_file` is not the default, choose one with --set. The preview needs a host with the tree on
     this Ethernet segment, or UDP. PATH must not lead through a symbolic link that other users can change.

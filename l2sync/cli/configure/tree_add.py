@@ -14,9 +14,12 @@ from typing import Any
 from msgspec.structs import replace
 
 from l2sync.agent.config.file import Config, TreeSection, parse_config
+from l2sync.agent.config.pattern_warnings import PATTERN_KEYS
 from l2sync.agent.config.root_attributes import root_attributes
+from l2sync.agent.config.shared_settings import set_command
 from l2sync.agent.config.template import tree_table
 from l2sync.agent.config.toml_text import parse_toml
+from l2sync.agent.config.work_files import WORK_FILES
 from l2sync.agent.config.writers import who_changes, who_writes
 from l2sync.agent.host.join_marks import mark_invited, unmark_invited
 from l2sync.agent.preview import CannotPreview, Preview, preview
@@ -24,7 +27,7 @@ from l2sync.agent.tree_state import IntendedRoot, reset_state
 from l2sync.cli.base.changes import say_unchanged
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say
-from l2sync.cli.setup.config_edit import assignment, literal, with_tree, with_value
+from l2sync.cli.setup.config_edit import assignment, with_tree, with_value
 from l2sync.cli.setup.join import preview_data, preview_lines
 from l2sync.cli.setup.tree_roots import has_files, owner_ids, prepare_root, require_trusted_links, versions_limit
 from l2sync.schema.status import Status
@@ -33,6 +36,7 @@ from l2sync.schema.wording import some_names
 
 from .cluster_tree import AGREED_KEYS, ClusterTree, find_tree
 from .options import confirm
+from .pattern_advice import advise_on_patterns
 from .transaction import Transaction
 
 RESULT_WAIT_S = 5.0
@@ -67,6 +71,9 @@ def add_tree(change: Transaction, request: AddRequest) -> dict[str, object]:
     _require_agreement(tree, cluster)
     _require_ignore_file(tree, cluster, request)
     say(_plan_lines(tree, settings, cluster))
+    offered = cluster.settings().get("ignore", WORK_FILES)
+    for key in PATTERN_KEYS:
+        advise_on_patterns(tree, key, offered if isinstance(offered, tuple) else ())
     found, root = _show_merge(config, tree, cluster, request)
     if request.dry_run:
         say(f"would add {tree.name} at {tree.path}; nothing was changed")
@@ -122,16 +129,11 @@ def _repeat(change: Transaction, request: AddRequest, tree: TreeSection) -> None
     config = parse_config(_with_settings(change.text, request, change.file), change.file)
     wanted = next(one for one in config.trees if one.name == tree.name)
     if differing := [key for key in request.settings if getattr(wanted, key) != getattr(tree, key)]:
-        commands = [f"    {_set_command(tree, key, request.settings[key])}" for key in differing]
+        commands = [f"    {set_command(tree.name, key, request.settings[key])}" for key in differing]
         raise Failure([f"this host has the tree {tree.name} with other settings; to change them:", *commands])
     if not request.dry_run:
         change.agent.reload()  # the file may have been edited without a reload
     say_unchanged(f"this host has the tree {tree.name} at {tree.path}")
-
-
-def _set_command(tree: TreeSection, key: str, value: Any) -> str:
-    word = value if isinstance(value, str) else literal(value)
-    return shlex.join(["l2sync", "config", "set", f"tree.{tree.name}.{key}", word])
 
 
 def _require_agreement(tree: TreeSection, cluster: ClusterTree) -> None:
@@ -169,7 +171,7 @@ def _plan_lines(tree: TreeSection, settings: Mapping[str, Any], cluster: Cluster
         yield "Compare the others, such as ignore, with its file, and set them with --set or l2sync config set."
     if withheld := {key: value for key, value in cluster.withheld(tree).items() if value is not None}:
         yield f"Not taken from {source.node}, since each host decides on its rights and guards. To have the same here:"
-        yield from (f"    {_set_command(tree, key, value)}" for key, value in withheld.items())
+        yield from (f"    {set_command(tree.name, key, value)}" for key, value in withheld.items())
 
 
 def _show_merge(

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import os
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import click
@@ -12,6 +13,7 @@ from l2sync import native
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config, load_config
+from l2sync.agent.config.pattern_warnings import ignore_file_warnings, pattern_warnings
 from l2sync.agent.config.trust import trust_of
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_settings import gate_faults
@@ -21,6 +23,7 @@ from l2sync.hooks.settings import hook_faults, load_hooks
 
 from .gate_service import gate_service_faults
 from .host_checks import host_faults
+from .invite import running_status
 from .late_checks import address_faults
 from .socket_unit import is_for_service
 from .udp_checks import socket_unit_faults
@@ -41,6 +44,9 @@ def check(config: Path, as_json: bool) -> None:
     warns if the systemd service cannot write to a tree: trees in `/usr`, `/boot` and `/efi` need `l2sync harden`, and
     trees in `/tmp` and `/var/tmp` cannot be used, because the service has private ones. And it warns if the C module is
     missing, so that the slower data path in Python runs.
+
+    It names ignore and exclude patterns that can match nothing or look like several, with the right spelling. Ignore
+    files below a tree's root are checked only while the agent runs.
 
     On each file system of a tree, it tries the test for open files with a scratch file, and warns if that fails.
     For UDP, it warns of names in `peers` that are unknown, and of a port that is taken or that systemd does not open.
@@ -73,7 +79,21 @@ def _looked_at(file: Path, with_socket_unit: bool = True) -> tuple[Config | None
         return None, [*error.faults, *gate_faults(file)]
     of_gate = [*gate_faults(file), *address_faults(file), *gate_service_faults(config)]
     of_socket = socket_unit_faults(config) if with_socket_unit and is_for_service(config) else ()
-    return config, [*host_faults(config), *of_socket, *of_gate, *hook_faults(config)]
+    of_patterns = [*pattern_warnings(config), *_ignore_file_faults(config)]
+    return config, [*host_faults(config), *of_patterns, *of_socket, *of_gate, *hook_faults(config)]
+
+
+def _ignore_file_faults(config: Config) -> Iterator[Fault]:
+    """Warnings about lines of ignore files. Those below a root are the agent's, since it takes a scan to find them."""
+    status = running_status(config)
+    running = {tree.name: tree.warnings for tree in status.trees} if status else {}
+    for tree in config.trees:
+        nested = (one for one in running.get(tree.name, ()) if "/.l2syncignore, line " in one)
+        for warning in (*ignore_file_warnings(tree), *nested):
+            place, _, text = warning.partition(".l2syncignore, ")
+            line, _, text = text.partition(": ")
+            reason, _, remedy = text.rpartition("; ") if "; " in text else (text, "", "correct or remove that line")
+            yield Fault(os.path.join(tree.path, place, ".l2syncignore"), line, reason, remedy, fatal=False)
 
 
 def _check_for_programs(file: Path) -> None:

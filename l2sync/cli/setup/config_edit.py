@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.table_reader import read_text
@@ -22,6 +22,9 @@ from l2sync.system.replace_file import replace_file
 Value: TypeAlias = str | int | float | list[str] | dict[str, str]
 Changes: TypeAlias = Mapping[str, Value]
 """New values by key: ``table.key``, ``tree.NAME.key``, or ``key`` at the top level."""
+Edits: TypeAlias = Mapping[str, Value | None]
+"""`Changes` in which None removes a key."""
+_Change = TypeVar("_Change", bound=Value | None)
 
 _LINE = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
 _BOM = codecs.BOM_UTF8.decode()
@@ -30,6 +33,11 @@ _BOM = codecs.BOM_UTF8.decode()
 def assignment(key: str, value: Value) -> str:
     """A key and its value as a line of TOML, without the line break."""
     return f"{key} = {literal(value)}"
+
+
+def change_text(key: str, value: Value | None) -> str:
+    """The change of a key in words."""
+    return f"unset {key}" if value is None else f"set {assignment(key, value)}"
 
 
 def literal(value: Value) -> str:
@@ -43,7 +51,7 @@ def literal(value: Value) -> str:
     return tomlkit.item(value).as_string()
 
 
-def edit_file(file: Path, changes: Changes, validate: Callable[[str], object]) -> Changes:
+def edit_file(file: Path, changes: Mapping[str, _Change], validate: Callable[[str], object]) -> Mapping[str, _Change]:
     """Set keys, and replace the file atomically; returns those that have changed. A symbolic link is followed.
 
     ``validate`` gets the new text first. Raises ConfigError, and then the file is as it was.
@@ -56,7 +64,7 @@ def edit_file(file: Path, changes: Changes, validate: Callable[[str], object]) -
     for name, value in changes.items():
         new = with_value(new, name, value, str(file))
     validate(new)
-    write_edited(file, old, new, f"set {', '.join(assignment(*change) for change in changes.items())}")
+    write_edited(file, old, new, ", ".join(change_text(*change) for change in changes.items()))
     return changes
 
 

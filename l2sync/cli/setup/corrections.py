@@ -21,9 +21,9 @@ from l2sync.base.formats import LaterFormat
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.quorum import log_store
 
-from .config_edit import Changes
+from .config_edit import Edits
 from .host_plan import HostPlan
-from .invitation import SharedSettings
+from .invitation import initial_value
 from .invite import running_status
 
 _FLAGS = ("allow_identity", "privileged")
@@ -35,7 +35,7 @@ class Correction:
     """The corrected configuration, whose trees keep their order, and the edits that make it."""
 
     config: Config
-    edits: Changes
+    edits: Edits
     starts_anew: bool
     """Whether it corrects a host that has met nobody."""
     notes: list[str]
@@ -123,11 +123,14 @@ def _tree_keys(config: Config, tree: TreeSection, name: str, plan: HostPlan, is_
         # The line that has set up a host gives no rights to a tree that was added later.
         if getattr(plan, flag) and (name in plan.typed_trees or not any(getattr(one, flag) for one in config.trees)):
             keys[flag] = True
-    for invited in plan.invitation.trees if plan.invitation else ():
-        for key, default in asdict(SharedSettings()).items() if invited.name == name else ():
-            if key in _EQUAL_EVERYWHERE or (not is_settled and getattr(tree, key) == default):
-                keys[key] = getattr(invited.settings, key)
-    return keys
+    invited = plan.invitation.settings_of(name) if plan.invitation else {}
+    taken = (key for key in invited if key in _EQUAL_EVERYWHERE or (not is_settled and _is_untouched(tree, key)))
+    return keys | {key: invited[key] for key in taken}
+
+
+def _is_untouched(tree: TreeSection, key: str) -> bool:
+    """Whether a key has the value that `init` writes, or that it wrote before it had patterns."""
+    return getattr(tree, key) in (initial_value(key), ())
 
 
 def _edits(old: Config, new: Config) -> Iterator[tuple[str, Any]]:

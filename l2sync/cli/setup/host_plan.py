@@ -10,7 +10,8 @@ from pathlib import Path
 import click
 
 from l2sync.agent.config.file import DEFAULT_ETHERTYPE
-from l2sync.agent.config.template import Value, configuration_text
+from l2sync.agent.config.template import Value, configuration_text, written_settings
+from l2sync.schema.trees import TreeSettings
 
 from .invitation import Invitation
 from .tree_roots import versions_limit
@@ -59,9 +60,8 @@ class HostPlan:
             tree_settings=tree_settings,
         )
 
-    def _tree_settings(self, name: str) -> dict[str, Value]:
-        invited = [tree for tree in self.invitation.trees if tree.name == name] if self.invitation else []
-        settings = invited[0].settings.to_write() if invited else {}
+    def _tree_settings(self, name: str) -> TreeSettings:
+        settings = written_settings(self.invitation.settings_of(name)) if self.invitation else {}
         flags = {"allow_identity": self.allow_identity, "privileged": self.privileged}
         return settings | {key: True for key, is_set in flags.items() if is_set}
 

@@ -20,6 +20,7 @@ from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import ClusterSection, Config, TreeSection, load_config, parse_config
 from l2sync.agent.config.home_paths import expand_home
 from l2sync.agent.config.host_identity import identity_faults
+from l2sync.agent.config.pattern_warnings import pattern_warnings
 from l2sync.agent.config.root_attributes import root_attributes
 from l2sync.agent.host.join_marks import clear_invited, is_joining, join_file, mark_invited
 from l2sync.agent.host.key_file import read_keys, write_key
@@ -38,7 +39,7 @@ from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.system.replace_file import replace_file
 
 from .check import checked_config
-from .config_edit import Changes, assignment, edit_file, read_editable, with_value
+from .config_edit import Edits, change_text, edit_file, read_editable, with_value
 from .corrected_state import corrected_state
 from .corrections import correct, has_company
 from .first_start import UNIT, confirm_merge, report, require_previewable, require_service, start_service
@@ -144,6 +145,7 @@ def init(
     invitation while no other host is online. Invitations pass the peers on, so a first host behind NAT gives its own
     public address as --peer. If several interfaces could lead to the other hosts, multicast needs --interface.
 
+    A new tree ignores the work files of package managers and editors; an invited one gets the inviting host's settings.
     Where a tenth of a tree's file system is less than the default of `keep_versions_size`, it sets that.
 
     With --invite, each new tree sends nothing until it has been compared with the cluster's, however long that takes.
@@ -183,7 +185,7 @@ class _Setup:
 
     config: Config
     text: str | None
-    edits: Changes
+    edits: Edits
     corrects: Config | None = None
     """The configuration so far, if this corrects a host that has met nobody."""
 
@@ -371,7 +373,7 @@ def _repeated_setup(file: Path, plan: HostPlan, network: UdpPlan) -> _Setup:
     return _Setup(correction.config, None, edits, old if correction.starts_anew else None)
 
 
-def _edited(file: Path, edits: Changes) -> str:
+def _edited(file: Path, edits: Edits) -> str:
     """The text that the file would have. Raises Failure."""
     try:
         text = read_editable(file)
@@ -382,7 +384,7 @@ def _edited(file: Path, edits: Changes) -> str:
     return text
 
 
-def _reconcile_udp(config: Config, plan: UdpPlan) -> tuple[Config, Changes]:
+def _reconcile_udp(config: Config, plan: UdpPlan) -> tuple[Config, Edits]:
     """Apply the UDP settings to an existing configuration. Returns it, and the edits of its file. Raises Failure."""
     old, new = config.cluster, plan.applied_to(config.cluster)
     if new != old and has_company(config):
@@ -414,7 +416,7 @@ def _judged(text: str, file: Path) -> Config:
 
 
 def _warn(config: Config) -> None:
-    for fault in ambiguities(config):
+    for fault in (*ambiguities(config), *pattern_warnings(config)):
         say(f"warning: {fault}", err=True)
     for reason, remedy in filter(None, map(port_fault, config.cluster.interfaces)):
         say(f"warning: {reason}; {remedy} in {config.file}", err=True)
@@ -442,7 +444,7 @@ def _provide_key(config: Config, invitation: Invitation | None, may_write: bool)
     return False
 
 
-def _write_config(config: Config, text: str | None, edits: Changes) -> None:
+def _write_config(config: Config, text: str | None, edits: Edits) -> None:
     file = Path(config.file)
     if text is not None:
         with _writing(file):
@@ -455,7 +457,7 @@ def _write_config(config: Config, text: str | None, edits: Changes) -> None:
             edit_file(file, edits, lambda edited: parse_config(edited, config.file))
         except ConfigError as error:
             raise Failure(error.lines, Code.CONFIG) from None
-        say_changed([f"set {assignment(key, value)} in {file}" for key, value in edits.items()])
+        say_changed([f"{change_text(key, value)} in {file}" for key, value in edits.items()])
 
 
 def _links(cluster: ClusterSection) -> str:

@@ -16,6 +16,7 @@ from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import MAX_PEERS, Config, TreeSection, load_config
 from l2sync.agent.config.root_attributes import root_attributes
+from l2sync.agent.config.shared_settings import SHARED_KEYS
 from l2sync.agent.host.key_file import read_keys
 from l2sync.agent.host.key_steps import check_of, load_steps
 from l2sync.agent.host.known_peers import KNOWN_PEERS
@@ -29,11 +30,20 @@ from l2sync.cli.base.parameters import FILE
 from l2sync.client.blocking import PROBE_S, Client
 from l2sync.client.errors import AgentError
 from l2sync.schema.status import Status
-from l2sync.schema.trees import GUARD_KEYS
+from l2sync.schema.trees import GUARD_KEYS, TreeSettings
 
 from .host_addresses import own_addresses
-from .invitation import Invitation, InvitedTree, InvitedUdp, SharedSettings, format_invitation
+from .invitation import (
+    FURTHER_KEYS,
+    Invitation,
+    InvitedTree,
+    InvitedUdp,
+    SharedSettings,
+    format_invitation,
+    initial_value,
+)
 from .next_steps import invitation_line
+from .tree_roots import versions_limit
 from .udp_plan import SWITCH_TO_UDP, PeerParameter
 
 _MAX_FOUND = 8
@@ -58,9 +68,10 @@ def invite(config: Path, force: bool, addresses: Sequence[str]) -> None:
     \b
         ssh web1 l2sync invite | l2sync init --invite - --start
     \f
-    It also has `ethertype`, and for each tree `owners`, `conflicts`, `tombstone_days`, `ignore`, `ignore_file`,
-    `brake_ignore`, and the owner and mode of its root. For UDP it has `transport`, `port`, this host's addresses (or
-    those of --address), its `peers`, and the addresses of up to eight members. It has no other settings, and no hooks.
+    It also has `ethertype`, and for each tree the settings that are meant to be equal (docs/trees.md), and the owner
+    and mode of its root. For UDP it has `transport`, `port`, this host's addresses (or those of --address), its
+    `peers`, and the addresses of up to eight members. It has no other settings, and no hooks. Of a tree's settings,
+    0.2.0 and 0.3.0 take only `owners`, `conflicts`, `tombstone_days`, `ignore`, `ignore_file` and `brake_ignore`.
 
     During a key rotation it has all keys that count, but none that a setting of the quorum has dropped. The command
     fails if the key file has changed since the running agent read it.
@@ -88,7 +99,9 @@ def invite(config: Path, force: bool, addresses: Sequence[str]) -> None:
     if addresses and not loaded.cluster.uses_udp:
         raise click.UsageError(f"--address is for UDP, which this host does not use; to switch: {SWITCH_TO_UDP}")
     udp = _invited_udp(loaded, addresses) if loaded.cluster.uses_udp else msgspec.UNSET
-    say(format_invitation(Invitation(loaded.cluster.name, keys, trees, loaded.cluster.ethertype, udp)))
+    further = {tree.name: settings for tree in loaded.trees if (settings := _further(tree))}
+    invitation = Invitation(loaded.cluster.name, keys, trees, loaded.cluster.ethertype, udp, further or msgspec.UNSET)
+    say(format_invitation(invitation))
 
 
 def _invited_udp(config: Config, addresses: Sequence[str]) -> InvitedUdp:
@@ -143,9 +156,16 @@ def _invited(tree: TreeSection) -> InvitedTree:
     return InvitedTree(tree.name, tree.path, settings, root_attributes(tree))
 
 
+def _further(tree: TreeSection) -> TreeSettings:
+    return {key: getattr(tree, key) for key in FURTHER_KEYS if getattr(tree, key) != initial_value(key)}
+
+
 def _omitted(config: Config) -> Iterator[str]:
     if config.cluster.segment:
         yield "segment"
     for tree in config.trees:
         plain = TreeSection(tree.name, tree.path)
-        yield from (f"{key} ({tree.name})" for key in GUARD_KEYS if getattr(tree, key) != getattr(plain, key))
+        keys = [key for key in GUARD_KEYS if key not in SHARED_KEYS and getattr(tree, key) != getattr(plain, key)]
+        if tree.keep_versions_size not in (plain.keep_versions_size, versions_limit(tree.path)):
+            keys.append("keep_versions_size")
+        yield from (f"{key} ({tree.name})" for key in keys)

@@ -18,6 +18,8 @@ from typing import NamedTuple
 
 import pytest
 
+from l2sync.agent.config.work_files import WORK_FILES
+from l2sync.cli.setup.config_edit import edit_file
 from tests.rig.agents import Agent, Cluster
 
 from . import judge
@@ -127,7 +129,7 @@ class Trial:
     def _start_agents(self) -> None:
         patterns = [f"{name}/" for name in self._mishap.ignored]
         for agent in self.cluster.agents if patterns else ():
-            agent.config.write_text(f"{agent.config.read_text()}ignore = {patterns}\n")
+            edit_file(agent.config, {"tree.www.ignore": [*WORK_FILES, *patterns]}, str)
         self.cluster.start()
         self.cluster.settle()
 

@@ -6,14 +6,16 @@ import tomllib
 
 from l2sync.agent.config.file import parse_config
 from l2sync.agent.config.template import configuration_text
+from l2sync.agent.config.work_files import WORK_FILES
 
 
 def test_it_has_cluster_node_trees_and_the_safe_values_only() -> None:
+    safe = {"conflicts": "aside", "max_conflicts": 10, "keep_versions_days": 7, "ignore": list(WORK_FILES)}
     assert tomllib.loads(configuration_text("c", "/k", "eth0", None, [("t", "/t")])) == {
         "cluster": {"name": "c", "key_file": "/k", "interface": "eth0"},
         "node": {},
         "gate": {"broker": []},
-        "tree": [{"name": "t", "path": "/t", "conflicts": "aside", "max_conflicts": 10, "keep_versions_days": 7}],
+        "tree": [{"name": "t", "path": "/t", **safe}],
     }
 
 
@@ -38,4 +40,4 @@ def test_it_has_at_most_30_lines_also_with_all_that_options_and_an_invitation_ad
 def test_a_file_without_the_safe_values_has_the_old_defaults() -> None:
     text = '[cluster]\nname = "c"\nkey_file = "/k"\ninterface = "e"\n[[tree]]\nname = "t"\npath = "/t"'
     (tree,) = parse_config(text, "/c").trees
-    assert (tree.conflicts, tree.keep_versions_days) == ("beside", 0)
+    assert (tree.conflicts, tree.keep_versions_days, tree.ignore) == ("beside", 0, ())

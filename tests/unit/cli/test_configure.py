@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import shlex
 import subprocess
 import sys
 import time
@@ -14,11 +15,14 @@ from pathlib import Path
 import pytest
 
 from l2sync.agent.config.file import load_config
+from l2sync.agent.config.host_identity import options_on_host
+from l2sync.agent.config.work_files import WORK_FILES
 from l2sync.agent.host.attendance import HEARD
 from l2sync.agent.host.join_marks import is_joining
 from l2sync.agent.host.key_file import write_key
 from l2sync.cli.main import run
 from l2sync.store import Paused, TreeOptions, TreeStore
+from l2sync.store.ignore.matcher import IgnoreMatcher
 
 TEXT = """\
 # our cluster
@@ -71,6 +75,7 @@ class Host:
         found = run([*(word.replace("@", str(self.place)) for word in words), "--config", str(self.file)])
         out, err = self._capsys.readouterr()
         assert found == code, out + err
+        self.warnings = err
         return err if code else out
 
 
@@ -198,6 +203,83 @@ def test_the_comments_of_a_changed_list_stay(host: Host, line: str, patterns: st
     assert load_config(host.file).trees[0].ignore == tuple(patterns)
     assert all(f"# {word}" in host.file.read_text() for word in ("one", "two", "three", "four", "five"))
     assert host(*words).startswith("nothing changed")
+
+
+def paste(host: Host, output: str) -> None:
+    """Run the last command that an output has."""
+    host(*shlex.split(output.rpartition("    l2sync ")[2].partition("\n")[0]))
+
+
+def test_patterns_that_are_added_to_a_new_tree_are_expendable_only_if_they_say_so(host: Host) -> None:
+    host("tree", "add", "new", "@/new")
+    host("config", "set", "--add", "tree.new.ignore", ".env")
+    line = ("config", "set", "--add", "tree.new.ignore", "# l2sync: expendable", "*.o")
+    host(*line)
+    assert host(*line).startswith("nothing changed") and not host.warnings
+    rules = IgnoreMatcher(load_config(host.file).trees[-1].ignore)
+    names = (b".env", b"a.o", b".a.swp")
+    assert all(rules(name, False) for name in names)
+    assert [name for name in names if rules.expendable(name, False)] == [b"a.o", b".a.swp"]
+
+
+@pytest.mark.parametrize("line", ["config set tree.new.ignore cache/", "tree add new @/new --set ignore=cache/"])
+def test_a_list_that_replaces_the_work_files_says_so(host: Host, line: str) -> None:
+    if line.startswith("config"):
+        host("tree", "add", "new", "@/new")
+    host(*line.split())
+    assert load_config(host.file).trees[-1].ignore == ("cache/",)
+    paste(host, host.warnings)
+    assert load_config(host.file).trees[-1].ignore == ("cache/", *WORK_FILES)
+
+
+@pytest.mark.parametrize(
+    ("key", "pattern", "meant"),
+    [
+        ("ignore", "@/www/cache/", ["/cache/"]),
+        ("ignore", "./media/", ["/media/"]),
+        ("ignore", "#*#", ["\\#*#"]),
+        ("ignore", "*.iso *.mp4", ["*.iso", "*.mp4"]),
+        ("exclude", "media/,tmp/", ["media/", "tmp/"]),
+        ("brake_ignore", "./build/", ["/build/"]),
+    ],
+)
+def test_a_mistaken_pattern_is_set_and_named(
+    host: Host, capsys: pytest.CaptureFixture[str], key: str, pattern: str, meant: list[str]
+) -> None:
+    def checked() -> list[str]:
+        run(["check", "--json", "--config", str(host.file)])
+        faults = json.loads(capsys.readouterr().out)["faults"]
+        return [one["remedy"] for one in faults if one["key"] == f"tree[1].{key}" and not one["fatal"]]
+
+    for more in (["--dry-run"], [], []):
+        host("config", "set", f"tree.www.{key}", "My Files/", pattern, *more)
+        assert host.warnings.count("warning: ") == 1 and f"'{meant[-1]}'" in host.warnings
+    (remedy,) = checked()
+    (of_status,) = options_on_host(config := load_config(host.file), config.trees[0]).warnings
+    assert f"'{meant[0]}'" in remedy and of_status.endswith(remedy)
+    paste(host, host.warnings)
+    assert getattr(load_config(host.file).trees[0], key) == ("My Files/", *meant) and not checked()
+
+
+def test_tree_add_names_a_mistaken_pattern(host: Host) -> None:
+    assert "write '/media/'" in host("tree", "add", "new", "@/new", "--exclude", "./media/", code=78)
+    host("tree", "add", "new", "@/new", "--exclude", "*.iso *.mp4")
+    paste(host, host.warnings)
+    assert load_config(host.file).trees[-1].exclude == ("*.iso", "*.mp4")
+
+
+def test_check_names_the_lines_of_the_roots_ignore_file(host: Host, capsys: pytest.CaptureFixture[str]) -> None:
+    (file := host.place / "www/.l2syncignore").write_text(f"# ./a\n[b\n{host.place}/www/cache/\n", "utf-16")
+    file.chmod(0o644)
+    run(["check", "--json", "--config", str(host.file)])
+    faults = [one for one in json.loads(capsys.readouterr().out)["faults"] if one["file"] == str(file)]
+    assert [(one["key"], one["fatal"]) for one in faults] == [("line 2", False), ("line 3", False)]
+    assert faults[1]["remedy"] == "write '/cache/'"
+
+
+def test_without_an_agent_only_a_shared_setting_comes_with_a_line_for_the_others(host: Host) -> None:
+    assert "l2sync config set tree.www.rescan_s" not in host("config", "set", "tree.www.rescan_s", "2h")
+    assert "    l2sync config set tree.www.close_wait_s 600\n" in host("config", "set", "tree.www.close_wait_s", "10m")
 
 
 def test_an_item_is_added_to_the_default(host: Host) -> None:

@@ -5,8 +5,11 @@ from __future__ import annotations
 import io
 import json
 import os
+import subprocess
+import sys
 import textwrap
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -15,13 +18,17 @@ import msgspec
 import pytest
 
 from l2sync.agent.config.file import TreeSection, load_config
+from l2sync.agent.config.shared_settings import shared_settings
 from l2sync.agent.config.template import configuration_text
+from l2sync.agent.config.work_files import WORK_FILES
 from l2sync.agent.host.key_file import add_key, read_keys, write_key
 from l2sync.agent.host.key_steps import KEY_STEPS, KeySteps, check_of
 from l2sync.agent.host.node_ids import NODES
 from l2sync.cli.base.exit_codes import Failure
+from l2sync.cli.setup.config_edit import edit_file
 from l2sync.cli.setup.first_start import require_previewable, require_service
 from l2sync.cli.setup.invitation import (
+    END,
     Invitation,
     InvitationError,
     InvitedTree,
@@ -32,6 +39,7 @@ from l2sync.cli.setup.invitation import (
 )
 from l2sync.schema.requests import success
 from l2sync.schema.trees import RootAttributes
+from tests.integration.test_earlier_version import unpack
 
 from .conftest import FakeAgent
 
@@ -153,6 +161,59 @@ def test_a_new_host_gets_what_must_be_equal_and_nothing_of_the_other_host(
     assert (config.cluster.name, config.cluster.ethertype, config.cluster.max_rate) == ("web", 0x88B6, "")
     assert (config.cluster.interface, config.hooks) == ("lo", ())
     assert read_keys(tmp_path / "etc/key") == read_keys(first.parent / "key")
+
+
+FURTHER = {"keep_versions_days": 0, "max_conflicts": None, "max_delete_percent": 80, "close_wait_s": 600}
+
+
+def tuned_invitation(l2sync: Run, first: Path) -> str:
+    edit_file(first, {f"tree.www.{key}": value for key, value in (FURTHER | {"ignore": None}).items()}, str)
+    return l2sync("invite", "--config", first)[1]
+
+
+@pytest.mark.parametrize("was_set_up_alone", [False, True])
+def test_a_new_host_gets_all_shared_settings_also_the_unset_ones(
+    l2sync: Run, join: Run, first: Path, tmp_path: Path, was_set_up_alone: bool
+) -> None:
+    text, file, tree = tuned_invitation(l2sync, first), tmp_path / "etc/c.toml", f"www={tmp_path}/here"
+    if was_set_up_alone:
+        line = ["--config", file, "--key-file", tmp_path / "etc/key", "--interface", "lo", "--tree", tree]
+        assert l2sync("init", *line, "--cluster", "mistake")[0] == 0
+        assert load_config(file).trees[0].ignore == WORK_FILES
+        (tmp_path / "etc/key").unlink()
+    assert join(text, "--tree", tree)[0] == 0
+    assert shared_settings(load_config(file).trees[0]) == shared_settings(load_config(first).trees[0])
+    edit_file(file, {"tree.www.close_wait_s": 5}, str)
+    assert "nothing changed" in join(text, "--tree", tree)[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["dc18690b", "d030b3c9"])
+def test_earlier_releases_and_this_one_read_each_others_invitations(
+    l2sync: Run, join: Run, first: Path, tmp_path: Path, release: str
+) -> None:
+    (code := tmp_path / "code").mkdir()
+    script = (
+        "import sys; from l2sync.cli.setup.invitation import *; "
+        "assert 'further' not in Invitation.__struct_fields__; "
+        "print(*format_invitation(parse_invitation(sys.stdin.buffer.read())), sep='\\n')"
+    )
+    text = tuned_invitation(l2sync, first)
+    assert text.endswith(f"{END}\n")
+    command = [sys.executable, "-c", script]
+    earlier = subprocess.run(command, cwd=unpack(release, code), input=text, text=True, capture_output=True, check=True)
+    assert join(earlier.stdout, "--tree", f"www={tmp_path}/here")[0] == 0
+    (tree,) = load_config(tmp_path / "etc/c.toml").trees
+    assert (tree.tombstone_days, tree.ignore, tree.keep_versions_days) == (9, (), 7)
+
+
+def test_further_settings_give_no_rights_and_are_not_lost_unnoticed() -> None:
+    sent = {"www": {"privileged": True, "devices": True, "later": 1, "settle_ms": -1, "keep_versions_days": 30}}
+    text = text_of(msgspec.structs.replace(SAMPLE, further=sent))
+    assert parse_invitation(textwrap.indent(text, "> ").encode()).further == {"www": {"keep_versions_days": 30}}
+    for at in range(text.index(TEXT)):
+        with suppress(InvitationError):
+            assert parse_invitation((text[:at] + text[at + 1 :]).encode()) == parse_invitation(text.encode())
 
 
 def test_a_terminal_gets_no_invitation_without_force(l2sync: Run, first: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,25 @@
+"""The warnings of `l2sync config set` and `l2sync tree add` about a list of patterns, each with its command."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from l2sync.agent.config.file import TreeSection
+from l2sync.agent.config.pattern_warnings import PATTERN_KEYS, corrected_patterns, status_warnings
+from l2sync.agent.config.shared_settings import add_command, set_command
+from l2sync.agent.config.work_files import WORK_FILES
+from l2sync.cli.base.output import say
+
+
+def advise_on_patterns(tree: TreeSection, key: str, replaced: Sequence[object]) -> None:
+    """Warn if a tree's key has mistaken patterns, or has lost all those for work files. ``replaced``: its old list."""
+    if key not in PATTERN_KEYS:
+        return
+    if warnings := [f"warning: {one}" for one in status_warnings(tree) if one.startswith(f"{key}: ")]:
+        say(
+            [*warnings, "To correct it:", f"    {set_command(tree.name, key, corrected_patterns(tree, key))}"], err=True
+        )
+    patterns = [one for one in WORK_FILES if not one.startswith("#")]
+    if key == "ignore" and all(one in replaced and one not in tree.ignore for one in patterns):
+        warning = "warning: work files of package managers and editors are not ignored by this list. To ignore them:"
+        say([warning, f"    {add_command(tree.name, key, WORK_FILES)}"], err=True)
