@@ -103,6 +103,8 @@ class Context:
     """The time (ns) of the last `handle_timer`. Deadlines count from here, so asking for them does not move them."""
     features: Feature = ALL_FEATURES
     """The features that this node announces. Tests set fewer before the start, to stand for an older agent."""
+    settings_digest: int = 0
+    """What pings say of the agent's shared tree settings, from the next call on; 0: nothing."""
     _acquainted: bool = False
     by_tag: dict[int, SharedTree] = field(default_factory=dict)
 
