@@ -141,6 +141,7 @@ class ControlService:
     def status(self) -> Status:
         """The status of the agent now."""
         status = replace(self.agent_status.take(), other_trees=self.trees.other_trees())
+        status = replace(status, setting_differences=self.trees.settings.differences())
         problems = (*status.problems, *self.hook_reports.problems(), *self.reloads.problems(), *self._gate_problems())
         status = self.overlay.completed(replace(status, hooks=self.hook_reports.hooks(), problems=problems))
         status = replace(status, latest=self.events.journal.latest, happened=dict(self.events.journal.happened))

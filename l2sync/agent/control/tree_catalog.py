@@ -23,6 +23,7 @@ from l2sync.schema.status import OtherTreeInfo
 from l2sync.schema.trees import ADOPTED_KEYS, GUARD_KEYS, ConfigFileQuery, PeerTree, PeerTrees, TreeQuery, TreeSettings
 
 from .request_threads import RequestThreads
+from .settings_comparison import SettingsComparison
 
 STATUS_WAIT_S = 1.0
 """The longest time by which a peer may delay a status request."""
@@ -53,10 +54,12 @@ class TreeCatalog:
         """Names and paths of the trees that this host lacks, by the peer's session. A session's trees never change."""
         self._retry_at: dict[int, float] = {}
         self._calls.serve(TreesCall, self._describe)
+        self.settings = SettingsComparison(driver, config)
 
     def configure(self, config: Config) -> None:
         """Use a reloaded configuration."""
         self._config = config
+        self.settings.configure(config)
 
     async def answer(self, query: TreeQuery) -> PeerTrees | str:
         """The data of the reply to a request."""
@@ -81,6 +84,8 @@ class TreeCatalog:
                     for peer in due:
                         self._retry_at[peer.session] = now + RETRY_S
                         nursery.start_soon(self._fetch, peer)
+        with trio.move_on_at(now + STATUS_WAIT_S):
+            await self.settings.refresh()
 
     def _online(self) -> Iterable[Peer]:
         return self._node.cluster.cluster_state.online()

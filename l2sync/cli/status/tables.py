@@ -60,6 +60,10 @@ def render_status(status: Status, verbose: bool = False) -> list[Block]:
     if status.trees:
         parts.append(_trees(status, verbose))
     parts += _other_trees(status.other_trees)
+    if status.setting_differences:
+        from .setting_differences import setting_differences  # only here, for a faster start
+
+        parts += setting_differences(status.setting_differences, verbose)
     parts += transfers(status.trees, verbose)
     if notes := _notes(status):
         parts += [Text(), _sentences(notes)]

@@ -11,6 +11,7 @@ from l2sync.cluster.base.peer import excludes_of
 from l2sync.frames import NO_NOTE, TreeNote, TreeState, features_state, note_state
 from l2sync.frames.partial_trees import pattern_states
 from l2sync.frames.ping_extensions import PARTIAL, epoch_state, joining_state
+from l2sync.frames.settings_digest import with_settings_digest
 from l2sync.node.api import DiskEvent
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness
@@ -60,7 +61,7 @@ class DigestAnnouncer(Component):
 
     def settle(self, now: int) -> None:
         """Announce what may have changed. A tree's state goes out at once; a digest is costly, and may wait."""
-        changes, changed = 0, self._changed
+        changes, changed = self.ctx.settings_digest, self._changed  # another digest changes the sum too
         for shared in self.ctx.trees.values():
             changes += shared.tree.changes
             changed = changed or shared.changed_at >= now
@@ -99,7 +100,7 @@ class DigestAnnouncer(Component):
         projections = [one for shared in self.ctx.trees.values() for one in shared.parts.announcements(partial)]
         states += projections[:_MAX_PROJECTIONS]
         if self.ctx.features:
-            states.append(features_state(self.ctx.features))
+            states.append(with_settings_digest(features_state(self.ctx.features), self.ctx.settings_digest))
         self.ctx.cluster.announce(states, now)
 
 
