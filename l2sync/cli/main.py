@@ -18,6 +18,7 @@ from .base.output import say
 SECTIONS = {
     "Status": {
         "status": ("commands.status", "show whether all nodes are in sync, and if not, why"),
+        "diff": ("commands.diff", "list the paths that differ between hosts, and why"),
         "why": ("commands.why", "show what each node has at a path, and why"),
         "log": ("commands.log", "show who changed what, and when"),
         "events": ("commands.events", "show what has happened on this host"),

@@ -16,6 +16,7 @@ from l2sync.base.decoders import json_decoder
 from l2sync.base.display_path import display_path
 
 from .browse import BrowseQuery
+from .diff import DiffQuery
 from .events import SubscribeQuery
 from .gate import GateQuery
 from .history import HistoryQuery
@@ -227,6 +228,7 @@ Query: TypeAlias = (
     | LocalQuery
     | TreeHostsQuery
     | WhyQuery
+    | DiffQuery
     | DecideQuery
     | PauseQuery
     | ResumeQuery

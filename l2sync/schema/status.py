@@ -7,6 +7,7 @@ fields that it doesn't know. Times that end in ``since`` are seconds since 1970;
 # Annotations are not postponed: msgspec would compile each of them at every start of `l2sync status`.
 import msgspec
 
+from .diff import Difference
 from .events import Event, Incident
 from .queues import QueueInfo
 
@@ -257,6 +258,10 @@ class TreeInfo(msgspec.Struct, frozen=True):
     """The files under way, then the next ones; 50 at the most."""
     partial_hosts: dict[str, tuple[str, ...]] = {}
     """By online host, also this one: the patterns of the paths that it excludes."""
+    differences: tuple[Difference, ...] = ()
+    """Five paths of a difference that has lasted for 10 s and is not in transfer, as in `l2sync diff --json`."""
+    more_differences: bool = False
+    """Whether more paths differ than these."""
 
 
 class LockInfo(msgspec.Struct, frozen=True):
@@ -389,7 +394,7 @@ class Status(msgspec.Struct, frozen=True):
     hooks: tuple[HookInfo, ...] = ()
     """The hooks of this host, as `l2sync hooks` has last told."""
     latest: tuple[Event, ...] = ()
-    """What has happened last on this host, but for changes of trees: a few events, oldest first."""
+    """What has happened last on this host, but for changes of trees and checks: a few events, oldest first."""
     happened: dict[str, int] = {}
     """How many events there were since the agent was started, by kind."""
     drained: tuple[str, ...] = ()

@@ -14,7 +14,7 @@ from l2sync.schema.workload_logs import redacted
 _ALLOWED = {
     Rights.BASIC: "status flush",
     Rights.READ: "conflicts local why versions log subscribe segments quorum_status locks get_setting settings queues "
-    "lag tree_hosts trees search deployments",
+    "lag tree_hosts trees search deployments diff",
     Rights.OPERATE: "lock unlock lease renew_lease release_lease rescan resolve restore decide pause resume queue_send "
     "queue_receive queue_renew queue_free queue_free_id queue_return queue_leave queue_name queue_clear queue_redrive "
     "restore_before",

@@ -23,6 +23,7 @@ from l2sync.frames import Verdict
 from l2sync.modtree import ROOT, TreePath
 from l2sync.node import api
 from l2sync.schema.browse import BrowseQuery
+from l2sync.schema.diff import DiffQuery
 from l2sync.schema.events import EventsTold, SubscribeQuery
 from l2sync.schema.gate import GateQuery
 from l2sync.schema.history import HistoryQuery
@@ -71,12 +72,14 @@ from .browse_requests import BrowseRequests
 from .change_log import ChangeLog
 from .client_locks import ClientLocks, Held
 from .conflicts import copies_of, copy_named, names_copy_area, settle, unguarded, wanted
+from .diff_requests import DiffRequests
 from .event_journal import EventJournal
 from .event_source import EventSource
 from .flush import flush
 from .history_requests import HistoryRequests
 from .hook_reports import HookReports
 from .kept_versions import absent_hosts, bring_back, kept_versions
+from .lasting_differences import LastingDifferences, with_paths
 from .lost_locks import LostLocks
 from .overlay_requests import OverlayRequests
 from .path_names import PathNames, Refusal
@@ -135,12 +138,15 @@ class ControlService:
         self._gate_problems = gate_problems
         self._threads = RequestThreads(MAX_FILE_READERS)
         self._browse = BrowseRequests(driver, roots, self.naming, self._threads, self._find_conflict)
+        self._diff = DiffRequests(driver, watches, self.naming, clock)
+        self.lasting_differences = LastingDifferences(self._diff.compare, clock)
         self.trees = trees
         self.history = HistoryRequests(driver, watches, roots, history, self.status)
 
     def status(self) -> Status:
         """The status of the agent now."""
-        status = replace(self.agent_status.take(), other_trees=self.trees.other_trees())
+        status = self.lasting_differences.completed(self.agent_status.take())
+        status = replace(status, other_trees=self.trees.other_trees())
         status = replace(status, setting_differences=self.trees.settings.differences())
         problems = (*status.problems, *self.hook_reports.problems(), *self.reloads.problems(), *self._gate_problems())
         status = self.overlay.completed(replace(status, hooks=self.hook_reports.hooks(), problems=problems))
@@ -154,12 +160,11 @@ class ControlService:
         match query:
             case StatusQuery():
                 await self.trees.refresh()
-                return success(self.status())
+                return success(await self._status_with_paths())
             case LagQuery(trees, histories):
                 return success(self.agent_status.lag(trees, histories))
             case FlushQuery():
-                names = self.naming.trees(query.tree)
-                return success(text=await flush(query, names, self.driver, self.watches, self.agent_status))
+                return success(text=await self._flush(query))
             case LockQuery(paths, wait):
                 await self.locks.lock(paths, wait, held)
             case UnlockQuery():
@@ -185,6 +190,8 @@ class ControlService:
                 return success(text=await self._pause(query))
             case WhyQuery():
                 return success(await self._why(query))
+            case DiffQuery():
+                return success(await self._diff.answer(query, self.status().attendance.away))
             case VersionsQuery():
                 return await self._versions(query)
             case RestoreQuery():
@@ -218,6 +225,19 @@ class ControlService:
         for tree_executor in self.driver.tree_executors.values():
             if not tree_executor.worker.closed:
                 await tree_executor.worker.run(lambda: None)
+
+    async def _status_with_paths(self) -> Status:
+        """The status, with the first paths of lasting differences as they are now."""
+        status = self.status()
+        return self.status() if await self.lasting_differences.refresh() else status
+
+    async def _flush(self, query: FlushQuery) -> str:
+        names = self.naming.trees(query.tree)
+        try:
+            return await flush(query, names, self.driver, self.watches, self.agent_status)
+        except Refusal as refusal:
+            trees = (tree for tree in (await self._status_with_paths()).trees if tree.name in names)
+            raise Refusal(refusal.code, with_paths(str(refusal).split("\n"), trees)) from None
 
     async def _pause(self, query: PauseQuery | ResumeQuery) -> str:
         name = self.naming.tree_of(query.where)

@@ -36,7 +36,7 @@ _FOR_WORKLOADS = ("/status", "/flush")
 MAX_LOCKS = 64
 """The most locks on paths that clients hold or wait for."""
 MAX_TREE_WALKS = 2
-"""The most searches at a time, and the most point-in-time restores with their previews."""
+"""The most searches and comparisons at a time, and the most point-in-time restores with their previews."""
 MAX_WAITERS = 64
 """The most requests of each kind that wait at the agent: flushes, long polls of settings, and locks of the quorum."""
 

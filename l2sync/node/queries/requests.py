@@ -39,6 +39,7 @@ from .path_state import listed
 MAX_LOCKS = 64
 """The most locks that users of this node can hold at a time. Peers limit the locks of each node, too."""
 MAX_LOCK_PATHS = 1000
+OTHER_VERSION = "has another version of the tree"
 _MOST_MADE_SURE = 1000
 """The most paths that are scanned again before a flush fails because of them. One that still differs is enough."""
 
@@ -326,7 +327,7 @@ class Requests(Component):
             return f"does not take {which}: {reason}"
         if shared.sends_only:
             return "has changes that are not taken here (direction = send)"
-        return f"has another version of the tree ({entries_told(entries)} there, {shared.tree.alive:,} here)"
+        return f"{OTHER_VERSION} ({entries_told(entries)} there, {shared.tree.alive:,} here)"
 
 
 def _not_joined(shared: SharedTree) -> str:

@@ -14,12 +14,14 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from l2sync.agent.control.health import judge
+from l2sync.agent.control.lasting_differences import with_paths
 from l2sync.cli.base.agent_status import printable_status
 from l2sync.cli.status.layout import lay_out
 from l2sync.cli.status.segments import render_segments
 from l2sync.cli.status.tables import render_status
 from l2sync.modtree import TreePath
 from l2sync.node.tree.deletion_guard import Loss
+from l2sync.schema.diff import Cause, Difference
 from l2sync.schema.events import Event
 from l2sync.schema.overlay import SegmentHost, SegmentInfo, SegmentLink, SegmentsInfo
 from l2sync.schema.queues import QueueInfo
@@ -81,6 +83,15 @@ HELD = replace(
 MISTYPED = TreeInfo("ww", "/srv/www", "in sync", 1, missing_on=("web2", "web3"), similar=SimilarTreeInfo("www", "web2"))
 LOCK = LockInfo("web2", 7, "www", ("app",), "user", True)
 SHOP = WorkloadState("shop", "running", "web2")
+_FULL = (Cause("failing", "cannot be updated: No space left on device", "web2"),)
+DIFFERING = replace(
+    WWW,
+    state="syncing",
+    differences=(
+        Difference("www", "index.html", b"index.html", ("web2",), ("content", "rights"), (), _FULL),
+        Difference("www", "video", b"video", ("web2",), ("missing",), ("web2",), _FULL),
+    ),
+)
 SCREENS = {
     "All is well": (80, status((WEB2, WEB3), (WWW, CONF))),
     "A workload runs on another node": (80, replace(status((WEB2, WEB3), (WWW,)), workloads=(SHOP,))),
@@ -107,6 +118,10 @@ SCREENS = {
             "www: web2 lacks 3 entries (188.0 MiB) from web1",
             locks=(LOCK,),
         ),
+    ),
+    "A difference lasts": (
+        80,
+        status((replace(WEB2, in_sync=False), WEB3), (DIFFERING,), *with_paths((), [DIFFERING])),
     ),
     "A mass deletion is held": (
         80,

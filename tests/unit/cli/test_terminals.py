@@ -22,6 +22,7 @@ import pytest
 import l2sync.cli
 from l2sync.agent.control.path_names import Refusal
 from l2sync.cli.main import run
+from l2sync.schema.diff import Cause, Difference, DiffQuery, DiffReport, HostResult
 from l2sync.schema.quorum import SettingInfo, SettingsInfo
 from l2sync.schema.requests import (
     ChangeRecord,
@@ -125,6 +126,9 @@ def answer(query: Query) -> Reply:
             return success(Restored(f"t{WORDS}", f"/srv{WORDS}", (RAW,), ((RAW, WORDS),)))
         case WhyQuery():
             return success(hostile_words(WHY))
+        case DiffQuery():
+            difference = Difference(WORDS, WORDS, RAW, (WORDS,), (WORDS,), (), (Cause(WORDS, WORDS, WORDS),))
+            return success(DiffReport(WORDS, "differs", (difference,), (HostResult(WORDS, WORDS, "differs", WORDS),)))
         case RescanQuery():
             return success(Rescanned({WORDS: 3}))
         case DecideQuery() | FlushQuery():
@@ -163,6 +167,8 @@ COMMANDS = [
     ["log", NAME, "--json"],
     ["why", NAME],
     ["why", NAME, "--json"],
+    ["diff", NAME, "--host", NAME],
+    ["diff", "--json"],
     ["ban", NAME],
     ["unban", NAME],
     ["reload"],

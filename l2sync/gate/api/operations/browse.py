@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 import msgspec
 
 from l2sync.base.display_path import display_path
@@ -19,6 +21,7 @@ from l2sync.schema.browse import (
     SearchResult,
     SearchText,
 )
+from l2sync.schema.diff import DiffQuery, DiffReport
 
 from .places import Place, TreeName
 
@@ -31,6 +34,13 @@ class SearchParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     limit: SearchLimit = 100
 
 
+class DiffParameters(Place, frozen=True, forbid_unknown_fields=True):
+    """A path (default: all trees), another host (default: all), and the seconds that the comparison may take."""
+
+    host: str | None = None
+    timeout_s: Annotated[float, msgspec.Meta(ge=0, le=60)] = 30.0
+
+
 class OneTree(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One tree."""
 
@@ -38,7 +48,7 @@ class OneTree(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Browse:
-    """The operations. ``agent`` is asked, and ``searches`` for a search."""
+    """The operations. ``agent`` is asked, and ``searches`` for a search or a comparison of trees."""
 
     def __init__(self, agent: TrioClient, searches: TrioClient) -> None:
         self._agent, self._searches = agent, searches
@@ -47,6 +57,12 @@ class Browse:
     async def search(self, given: SearchParameters) -> SearchResult:
         """Find existing and deleted paths by part of their name."""
         return await self._searches.ask(SearchQuery(given.text, given.tree, given.limit), SearchResult)
+
+    @operation("GET", "/diff", Role.READ, large=True)
+    async def diff(self, given: DiffParameters) -> DiffReport:
+        """List the paths that differ between this host and the others, how, and why."""
+        query = DiffQuery(given.named() if given.is_given else None, given.host, given.timeout_s)
+        return await self._searches.ask(query, DiffReport)
 
     @operation("GET", "/conflicts/diff", Role.ADMIN, large=True)
     async def conflict_diff(self, given: Place) -> FileDiff:
