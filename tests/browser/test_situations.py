@@ -36,6 +36,7 @@ SITUATIONS = {
         (replace(screens.WWW, state="syncing", refused=(RefusalInfo("web2", "video.mp4", "no space for it", 1),)),),
         "www: web2 does not take video.mp4: no space for it",
     ),
+    "Not in sync: www differs from web2": screens.SCREENS["A difference lasts"][1],
     "www is paused on web2": screens.status(
         (screens.WEB2, screens.WEB3),
         (replace(screens.WWW, state="partial", excluded=(ExcludedInfo("web2", "paused on web2", paused=True),)),),

@@ -1,13 +1,14 @@
-// What somebody should know or decide, as a list of items. Each has a severity, a subject, a text and buttons.
+// What somebody should know or decide, as a list of items. Each has a severity, a subject, a text, paths and buttons.
 
 import { approve, ban, forget, rescan, restoreTree, resume } from "./actions.js";
 import { isLongAway, Severity, severityOf } from "./severity.js";
-import { aloneSeverity, isAlone, isPausedByUser, isUsable, reasonsOf, unsharedText } from "./situation.js";
+import { aloneSeverity, differsText, isAlone, isDiffering, isPausedByUser, isUsable, reasonsOf, unsharedText } from "./situation.js";
 import { mayOperate } from "./state.js";
 import { amount, count, moment, names, since, span } from "./words.js";
 
 const { WARNING, ADVICE, NOTE } = Severity;
 const DOING = { apply: "cannot be updated", read: "cannot be read" };
+const HOW = { changed: "differs from", unknown: "may differ from" };
 const MOST_FAILING = 10;
 const LITTLE = 20; // less than 1/20 of a disk free
 /** Problems that pass by themselves, or whose items are made from other parts of the status. All others are listed. */
@@ -62,6 +63,10 @@ function ofTree(status, tree) {
     const more = all > 1 ? ` and ${count(all - 1, "other")}` : "";
     add(severityOf("behind"), `${node} does not take ${path || "the root"}${more}: ${reason}`);
   }
+  if (tree.differences?.length) {
+    const more = tree.more_differences ? [`These are the first paths. To list all: l2sync diff ${tree.name}`] : [];
+    add(isDiffering(tree) ? severityOf("behind") : NOTE, differsText(tree), { paths: tree.differences.map(difference), more });
+  }
   if (tree.disk_free * LITTLE < tree.disk_size) add(ADVICE, `only ${amount(tree.disk_free)} of ${amount(tree.disk_size)} are free on its disk`);
   if (tree.conflicts) {
     const text = `${count(tree.conflicts, "conflict copy", "conflict copies")}: hosts changed the same file at the same time`;
@@ -74,6 +79,13 @@ function ofTree(status, tree) {
   for (const text of tree.warnings) add(NOTE, text);
   if (tree.open_s) add(NOTE, `mass deletions are allowed for another ${span(tree.open_s)}`);
   return items;
+}
+
+/** A path with how it differs, in the words of `l2sync diff`, and why. */
+function difference({ tree, path, path_base64: exact, hosts, how, missing_on: missing, causes }) {
+  const way = missing.length ? (hosts.includes(missing[0]) ? "missing on" : "missing here, exists on") : (HOW[how[0]] ?? `other ${names(how)} on`);
+  const why = causes.map(({ node, text }) => (node ? `${node}: ${text}` : text)).join("; ");
+  return { tree, path, exact, text: `${way} ${names(hosts)} (${why})` };
 }
 
 function held(tree) {

@@ -9,7 +9,7 @@ import { dateTime, exactMoment } from "./words.js";
 const MOST = 500;
 const DAY_S = 86_400;
 const TONES = { in_sync: "good", out_of_sync: "busy", conflict: "warn", held: "bad", trouble: "bad" };
-const STATES = { online: "good", offline: "warn", master: "good", running: "good", waiting: "warn", paused: "warn", resumed: "good" };
+const STATES = { online: "good", offline: "warn", master: "good", running: "good", waiting: "warn", paused: "warn", resumed: "good", ok: "good", warning: "warn", critical: "bad" };
 
 export function eventsView({ events }) {
   const none = h("p", { class: "none" }, "Nothing has happened within a day.");

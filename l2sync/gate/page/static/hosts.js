@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { mark, part, showMore } from "./parts.js";
-import { exclusionOf, isPausedByUser, lackOf, localTone, stateOf, TONES } from "./situation.js";
+import { differingHosts, exclusionOf, isPausedByUser, lackOf, localTone, stateOf, TONES } from "./situation.js";
 import { update } from "./state.js";
 import { amount, count, moment } from "./words.js";
 
@@ -69,6 +69,7 @@ function treeOnPeer(tree, peer) {
   if (tree.up_to_date?.includes(peer.name) ?? equal) return { tone: "good", text: equal ? "in sync" : "has all changes" };
   // While the tree stands still here, nothing tells whether the peer's copy is well.
   if (isPausedByUser(tree) || ["paused", "held"].includes(tree.state)) return { tone: "wait", text: "not compared" };
+  if (differingHosts(tree).includes(peer.name)) return { tone: "warn", text: "differs" };
   return { tone: "busy", text: equal ? "may lack changes" : "differs" };
 }
 

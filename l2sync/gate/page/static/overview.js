@@ -5,13 +5,14 @@ import { attention } from "./attention.js";
 import { changeRow } from "./changes.js";
 import { command, commandLine } from "./commands.js";
 import { h } from "./dom.js";
+import { placeOf } from "./find.js";
 import { hostsPart } from "./hosts.js";
 import { mark, part, showMore } from "./parts.js";
 import { queuesPart } from "./queues.js";
 import { quorumPart } from "./quorum.js";
 import { segmentsPart } from "./segments.js";
 import { lookOf } from "./severity.js";
-import { exclusionOf, isPausedByUser, isStuck, localTone, missingText, ofAll, pausedOn, reasonsOf, stateOf } from "./situation.js";
+import { exclusionOf, isDiffering, isPausedByUser, isStuck, localTone, missingText, ofAll, pausedOn, reasonsOf, stateOf } from "./situation.js";
 import { mayOperate, update } from "./state.js";
 import { transfers } from "./transfers.js";
 import { amount, count, names } from "./words.js";
@@ -43,7 +44,7 @@ function needs({ status, allProblems }) {
       "li",
       { key: `${item.subject} ${item.buttons ? item.buttons[0]?.[0] : ""} ${place}`, class: tone },
       mark(tone, label),
-      h("div", { class: "told" }, h("p", {}, h("strong", {}, item.subject), " ", item.text), (item.more ?? []).map((line) => h("p", {}, line))),
+      h("div", { class: "told" }, h("p", {}, h("strong", {}, item.subject), " ", item.text), (item.paths ?? []).map(pathLine), (item.more ?? []).map((line) => h("p", {}, line))),
       h(
         "div",
         { class: "buttons" },
@@ -56,6 +57,10 @@ function needs({ status, allProblems }) {
   return part("needs", "Needs you", null, h("ul", { class: "needs" }, rows, more));
 }
 
+function pathLine({ tree, path, exact, text }) {
+  return h("p", {}, h("a", { class: "path", href: placeOf(tree, exact) }, h("bdi", {}, path || "/")), " ", text);
+}
+
 function trees(status) {
   const rows = [...status.trees.map((tree) => treeRow(status, tree)), ...(status.other_trees ?? []).map(otherTreeRow)];
   const none = h("p", { class: "none" }, "No tree is configured on this host.");
@@ -63,7 +68,7 @@ function trees(status) {
 }
 
 function treeRow(status, tree) {
-  const stuck = isStuck(tree);
+  const stuck = isStuck(tree) || isDiffering(tree);
   const paused = pausedOn(status, tree).length > 0;
   const sentences = stuck || paused || tree.held.length || tree.lacks?.length ? [] : reasonsOf(status, tree);
   const size = `${count(tree.entries, "entry", "entries")}, ${amount(tree.bytes)}`;

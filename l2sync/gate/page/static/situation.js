@@ -26,6 +26,8 @@ export function situation(status, lost) {
   if (stuck) return { tone: critical ? "bad" : "warn", headline: `Not in sync: ${stuckText(stuck)}`, lead: `${causes(stuck)} ${awayText(status)}`.trim() };
   const paused = status.trees.find((tree) => pausedOn(status, tree).length);
   if (paused) return { tone: "warn", headline: `${paused.name} is paused on ${names(pausedOn(status, paused))}`, lead: awayText(status) };
+  const differing = status.trees.find(isDiffering);
+  if (differing) return { tone: "warn", headline: `Not in sync: ${differing.name} ${differsText(differing)}`, lead: awayText(status) };
   if (!status.in_sync || status.trees.some((tree) => tree.lacks?.length)) return busy(status);
   if (!attendance.others) return { tone: "warn", headline: "No other host is known", lead: setUpText(status) };
   const unshared = status.trees.find((tree) => tree.unshared);
@@ -75,6 +77,19 @@ export function isStuck(tree) {
   return isCritical(tree) || (!isPausedByUser(tree) && (tree.failing_count > 0 || tree.refused.length > 0));
 }
 
+/** Whether a difference has lasted that no held deletion explains. */
+export function isDiffering(tree) {
+  return tree.differences?.length > 0 && !tree.held.length;
+}
+
+export function differingHosts(tree) {
+  return [...new Set(tree.differences?.flatMap((one) => one.hosts))].sort();
+}
+
+export function differsText(tree) {
+  return `differs from ${names(differingHosts(tree))}`;
+}
+
 function isCritical(tree) {
   return mismatched(tree).length > 0 || !isUsable(tree) || tree.held.some((one) => !one.waiting);
 }
@@ -87,7 +102,7 @@ export function isUsable(tree) {
 /** The tone of a tree's state on this host. */
 export function localTone(status, tree) {
   if (isCritical(tree)) return "bad";
-  if (isStuck(tree) || pausedOn(status, tree).length || tree.unshared || tree.state === "joining") return "warn";
+  if (isStuck(tree) || isDiffering(tree) || pausedOn(status, tree).length || tree.unshared || tree.state === "joining") return "warn";
   if (tree.state !== "in sync" || lackOf(tree, status.node.name)) return "busy";
   return status.attendance.here ? "good" : "wait"; // alone, a tree is in sync with nothing
 }
@@ -112,6 +127,7 @@ export function stateOf(tree) {
   if (PASSING.has(tree.state) && tree.failing_count) return `${count(tree.failing_count, "file")} failing`;
   if (PASSING.has(tree.state) && tree.refused.length) return `waits for ${names(tree.refused.map((one) => one.node))}`;
   if (tree.state === "partial") return `not synced with ${names(tree.excluded.map((one) => one.node))}`;
+  if (PASSING.has(tree.state) && isDiffering(tree)) return differsText(tree);
   if (tree.state === "in sync" && tree.hosts === 1 && tree.missing_on.length) return "only here";
   return tree.state;
 }
