@@ -13,7 +13,18 @@ import msgspec
 from .named import Int64
 
 EventKind: TypeAlias = Literal[
-    "batch", "in_sync", "out_of_sync", "conflict", "held", "trouble", "peer", "master", "workload", "agent", "pause"
+    "batch",
+    "in_sync",
+    "out_of_sync",
+    "conflict",
+    "held",
+    "trouble",
+    "peer",
+    "master",
+    "workload",
+    "agent",
+    "pause",
+    "check",
 ]
 """``batch``: changes were committed to a tree on this host, also those that were made here. None is missing, and
 none comes twice, whenever the agent is killed.
@@ -23,6 +34,7 @@ has a new conflict copy. ``held``: a mass deletion, or a tree, is held until som
 tree or the agent has a new problem. ``peer``: a host has come or gone. ``master``: the quorum has another master, or
 none. ``workload``: a workload was started or stopped, has failed, was killed, or is unhealthy.
 ``agent``: the agent was started. ``pause``: a user has paused a tree on some host, or that pause has ended.
+``check``: `l2sync status --check` has another result.
 """
 MOST_PATHS = 1000
 """The most paths of one event. A batch with more of them is told in several events."""

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from playwright.sync_api import Browser, Page, expect
 
 from l2sync.agent.control.change_log import ChangeLog
-from l2sync.cli.status.monitoring import Level, judged
 from l2sync.modtree import Entry, Kind, TreePath
+from l2sync.schema.check import Level, judged
 from l2sync.schema.queues import QueueInfo
 from l2sync.schema.requests import ChangeRecord, ChangesTold, LogQuery
 from l2sync.schema.status import ExcludedInfo, ProblemInfo, ProgressInfo, Status, WorkloadState
@@ -99,7 +99,7 @@ def test_the_icon_is_red_exactly_when_the_check_is_critical(agent: ScriptedAgent
     for headline, situation in SITUATIONS.items():
         agent.tell(now(situation))
         expect(tab.get_by_role("heading", level=1)).to_have_text(headline)
-        is_critical = judged(now(situation), HOUR) is Level.CRITICAL
+        is_critical = judged(now(situation), HOUR, time.time()) is Level.CRITICAL
         assert (tab.locator(".verdict.bad").count(), tab.locator(".needs .bad").count() > 0) == (is_critical,) * 2
 
 
@@ -117,7 +117,7 @@ def test_every_documented_problem_has_the_severity_of_the_check(tab: Page) -> No
         }""",
         codes,
     )
-    checked = {code: judged(Status(in_sync=True, problems=(ProblemInfo(code),)), HOUR) for code in codes}
+    checked = {code: judged(Status(in_sync=True, problems=(ProblemInfo(code),)), HOUR, time.time()) for code in codes}
     assert dict(zip(codes, levels, strict=True)) == checked
 
 

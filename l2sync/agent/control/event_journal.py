@@ -41,6 +41,8 @@ _EVENT = 200
 _DROPPED_AT_ONCE = 100
 _LATEST = 5
 """How many events are kept at hand for the status."""
+_NOT_LATEST = "batch", "check"
+"""The kinds that are left out there: they are too many, or repeat the status."""
 _READER = "reader "
 """Begins the names of what is known of readers."""
 
@@ -104,7 +106,7 @@ class EventJournal:
         self.last = 0
         """The number of the last event that is durable."""
         self.latest: tuple[Event, ...] = ()
-        """The last few events that are durable, but for batches."""
+        """The last few events that are durable, but for batches and checks."""
         self.happened = Counter[str]()
         """How many events were written since the start, by kind."""
         self.failed: str | None = None
@@ -263,7 +265,7 @@ class EventJournal:
             size, dropped = self._drop(db, self._bytes + size)
         self._bytes, self._dropped, self.last = size, dropped, number
         self.happened.update(row[2] for row in rows)
-        self.latest = (*self.latest, *(_event(row[5]) for row in rows if row[2] != "batch"))[-_LATEST:]
+        self.latest = (*self.latest, *(_event(row[5]) for row in rows if row[2] not in _NOT_LATEST))[-_LATEST:]
 
     def _drop(self, db: sqlite3.Connection, size: int) -> tuple[int, int]:
         """Drop the oldest events beyond the bound. Returns the size of the others, and the last number dropped."""
@@ -339,7 +341,8 @@ class EventJournal:
             self._bytes, last = db.execute("SELECT coalesce(sum(size), 0), max(number) FROM event").fetchone()
             self.last = max(self._begun, last or 0)
             latest = db.execute(
-                "SELECT packed FROM event WHERE kind<>'batch' ORDER BY number DESC LIMIT ?", (_LATEST,)
+                "SELECT packed FROM event WHERE kind NOT IN (?, ?) ORDER BY number DESC LIMIT ?",
+                (*_NOT_LATEST, _LATEST),
             ).fetchall()
             self.latest = tuple(self._readable(packed for (packed,) in reversed(latest)))
         except BaseException:

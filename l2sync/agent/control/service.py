@@ -23,6 +23,7 @@ from l2sync.frames import Verdict
 from l2sync.modtree import ROOT, TreePath
 from l2sync.node import api
 from l2sync.schema.browse import BrowseQuery
+from l2sync.schema.check import MAX_AWAY_S, judged
 from l2sync.schema.diff import DiffQuery
 from l2sync.schema.events import EventsTold, SubscribeQuery
 from l2sync.schema.gate import GateQuery
@@ -349,7 +350,8 @@ class ControlService:
             for tree in status.trees
             if 0 < tree.conflicts <= MOST_NAMED
         }
-        return Look(status, self.agent_status.in_sync(status), conflicts, self.quorum.master())
+        level = judged(status, MAX_AWAY_S, time.time())
+        return Look(status, self.agent_status.in_sync(status), conflicts, self.quorum.master(), level)
 
     def _local(self, tree: str | None) -> list[LocalChange]:
         self.driver.catch_up()

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple, TypeAlias
 
 from l2sync.base.display_path import named_path
+from l2sync.schema.check import Level, summary
 from l2sync.schema.events import Event
 from l2sync.schema.status import NO_MAJORITY, UNKNOWN, Status, TreeInfo, WorkloadState
 from l2sync.schema.wording import count, missing_text
@@ -17,6 +18,8 @@ CALM_S = 5.0
 """What may pass at once is told when it has lasted for this long (s). So one edit gives no flood of events."""
 ENDED_S = 60.0
 """A problem has ended when it was gone for this long (s). So one that comes and goes is told once."""
+WARNING_S = 15.0
+"""A warning of the check is told when it has lasted for this long (s). By then the status names differing paths."""
 MOST_NAMED = 10
 """The most failing paths and the most conflict copies of a tree that have an event each. More have one together."""
 _TOLD_OTHERWISE = frozenset(
@@ -44,13 +47,14 @@ class Look(NamedTuple):
     """A status, and what it doesn't say itself.
 
     ``in_sync``: the trees that are in sync. ``conflicts``: the conflict copies of each tree that has only a few.
-    ``master``: that of the quorum.
+    ``master``: that of the quorum. ``level``: the result of `l2sync status --check`.
     """
 
     status: Status
     in_sync: Collection[str] = ()
     conflicts: Mapping[str, Collection[str]] = {}
     master: str | None = None
+    level: Level = Level.OK
 
 
 class _Fact(NamedTuple):
@@ -78,8 +82,11 @@ class StatusEvents:
 
     @property
     def undecided(self) -> bool:
-        """Whether something is new, but has not lasted long enough to be told."""
-        return bool(self._since)
+        """Whether something is new, but has not lasted long enough to be told.
+
+        The check does not count: each change makes it a warning for a moment, which is worth no further looks.
+        """
+        return any(key.kind != "check" for key, _ in self._since)
 
     def look(self, look: Look, now: float, at_ms: int) -> list[Event]:
         """The events that follow from a status. ``now``: in s, of a clock that is never set."""
@@ -141,6 +148,14 @@ def _facts(look: Look, told: Told) -> Iterator[tuple[Key, _Fact]]:
         yield key, _Fact(told.get(key, "")) if workload.state == UNKNOWN else _workload(workload)
         if (incident := workload.incident) is not None:
             yield key._replace(code="incident"), _Fact(str(incident.at), incident.text, 0, shown=incident.kind)
+    yield Key("check"), _check(look)
+
+
+def _check(look: Look) -> _Fact:
+    """OK has the empty state, so that it is told only after another result."""
+    level = look.level
+    text, lasts_s = f"{level.name} - {summary(look.status)}", WARNING_S if level is Level.WARNING else CALM_S
+    return _Fact("" if level is Level.OK else level.name, text, lasts_s, shown=level.name.lower())
 
 
 def _sync(tree: TreeInfo, in_sync: bool, status: Status) -> _Fact:

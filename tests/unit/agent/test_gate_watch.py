@@ -11,8 +11,8 @@ from l2sync.agent.config.file import Config, parse_config
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.control.gate_watch import GRACE_S, GateWatch
 from l2sync.cli.status.layout import lay_out
-from l2sync.cli.status.monitoring import Level, judged
 from l2sync.cli.status.tables import render_status
+from l2sync.schema.check import Level, judged
 from l2sync.schema.status import Status
 
 
@@ -84,5 +84,5 @@ def test_the_gate_of_another_agent_is_not_missed(tmp_path: Path, option: str, mi
 
 def test_it_is_a_warning_near_the_top(tmp_path: Path) -> None:
     status = Status(in_sync=True, problems=tuple(Host(tmp_path, ["process"]).watch.problems()))
-    assert judged(status, 3600) is Level.WARNING
+    assert judged(status, 3600, 0) is Level.WARNING
     assert "no gate runs" in "".join(text for text, _ in lay_out(render_status(status), 200)[2])

@@ -12,9 +12,9 @@ from l2sync.agent.control.quorum_health import (
     membership_note,
     quorum_problems,
 )
-from l2sync.cli.status.monitoring import Level, judged
 from l2sync.consensus import QuorumStatus
 from l2sync.consensus.messages import Member
+from l2sync.schema.check import Level, judged
 from l2sync.schema.status import NO_MAJORITY, UNKNOWN, Status, WorkloadState
 
 RECORDED = (WorkloadState("a", "running", "web2"), WorkloadState("b", "waiting"), WorkloadState("c", "stopped"))
@@ -73,4 +73,4 @@ def test_who_forgets_a_member_is_told() -> None:
 def test_a_lost_majority_is_critical_and_lost_redundancy_a_warning() -> None:
     for here, contact, level in ((1, Contact.NO_MAJORITY, Level.CRITICAL), (2, Contact.CURRENT, Level.WARNING)):
         problems = tuple(quorum_problems(quorum(3, here), contact, ()))
-        assert judged(Status(in_sync=True, problems=problems), 3600) is level
+        assert judged(Status(in_sync=True, problems=problems), 3600, 0) is level

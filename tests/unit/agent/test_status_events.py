@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from l2sync.agent.control.status_events import CALM_S, ENDED_S, MOST_NAMED, Look, StatusEvents
+from l2sync.agent.control.status_events import CALM_S, ENDED_S, MOST_NAMED, WARNING_S, Look, StatusEvents
+from l2sync.schema.check import Level
 from l2sync.schema.events import Event
 from l2sync.schema.status import (
     AttendanceInfo,
@@ -173,3 +174,27 @@ def test_a_failing_root_is_named(count: int) -> None:
     events.look(Look(Status(trees=(tree,))), 0, 0)
     [event] = events.look(Look(Status(trees=(tree,))), 60, 0)
     assert "the root" in event.text
+
+
+def checked(level: Level, reason: str = "") -> Look:
+    verdict = "NOT IN SYNC" if reason else "IN SYNC"
+    return Look(Status(verdict=verdict, reasons=(reason,) * bool(reason)), level=level)
+
+
+@pytest.mark.parametrize("restarted", [False, True])
+def test_each_lasting_change_of_the_check_is_one_event(restarted: bool) -> None:
+    ok, held = checked(Level.OK), checked(Level.CRITICAL, "www: held")
+    looks = (ok, checked(Level.WARNING, "www: web2 differs in a"), checked(Level.WARNING, "www: other"), held, ok)
+    played = play([(look, 20, restarted and not at) for look in looks for at in range(4)])
+    assert [(event.kind, event.state, event.text) for _, _, events in played for event in events] == [
+        ("check", "warning", "WARNING - NOT IN SYNC; www: web2 differs in a"),
+        ("check", "critical", "CRITICAL - NOT IN SYNC; www: held"),
+        ("check", "ok", "OK - IN SYNC"),
+    ]
+
+
+def test_a_short_copy_is_no_event_of_the_check_and_costs_no_further_look() -> None:
+    source, copying = StatusEvents({}), checked(Level.WARNING, "www: 3 entries pending")
+    for now in (0, WARNING_S - 1):
+        assert not source.look(copying, now, 0) and not source.undecided
+    assert not source.look(checked(Level.OK), WARNING_S, 0) and not source.look(checked(Level.OK), 60, 0)
