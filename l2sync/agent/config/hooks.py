@@ -47,7 +47,7 @@ class HookSection(msgspec.Struct, frozen=True):
     waits for a decision. `trouble`: a path, a tree or the agent has a new problem. `peer`: a host has come or gone.
     `pause`: a user has paused a tree on some host, or that pause has ended.
     `master`: the quorum has another master, or none. `workload`: a workload was started or stopped, or has failed.
-    `agent`: the agent was started.
+    `agent`: the agent was started. `check`: `l2sync status --check` has another result.
     """
     user: str = "root"
     """The user who runs the command, with all of that user's groups."""
