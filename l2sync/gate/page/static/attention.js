@@ -64,7 +64,8 @@ function ofTree(status, tree) {
     add(severityOf("behind"), `${node} does not take ${path || "the root"}${more}: ${reason}`);
   }
   if (tree.differences?.length) {
-    const more = tree.more_differences ? [`These are the first paths. To list all: l2sync diff ${tree.name}`] : [];
+    const causes = tree.differences.flatMap((one) => one.causes).map(({ node, text }) => (node ? `${node}: ${text}` : text));
+    const more = [...new Set(causes), ...(tree.more_differences ? [`To list all paths: l2sync diff ${tree.name}`] : [])];
     add(isDiffering(tree) ? severityOf("behind") : NOTE, differsText(tree), { paths: tree.differences.map(difference), more });
   }
   if (tree.disk_free * LITTLE < tree.disk_size) add(ADVICE, `only ${amount(tree.disk_free)} of ${amount(tree.disk_size)} are free on its disk`);
@@ -81,11 +82,10 @@ function ofTree(status, tree) {
   return items;
 }
 
-/** A path with how it differs, in the words of `l2sync diff`, and why. */
-function difference({ tree, path, path_base64: exact, hosts, how, missing_on: missing, causes }) {
+/** A path with how it differs, in the words of `l2sync diff`. */
+function difference({ tree, path, path_base64: exact, hosts, how, missing_on: missing }) {
   const way = missing.length ? (hosts.includes(missing[0]) ? "missing on" : "missing here, exists on") : (HOW[how[0]] ?? `other ${names(how)} on`);
-  const why = causes.map(({ node, text }) => (node ? `${node}: ${text}` : text)).join("; ");
-  return { tree, path, exact, text: `${way} ${names(hosts)} (${why})` };
+  return { tree, path, exact, text: `${way} ${names(hosts)}` };
 }
 
 function held(tree) {
