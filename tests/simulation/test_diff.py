@@ -422,10 +422,9 @@ async def cost(nursery: trio.Nursery, files: int) -> tuple[int, int]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("files", [2000, pytest.param(20_000, marks=pytest.mark.deep)])
-async def test_the_cost_follows_the_differences_not_the_tree(nursery: trio.Nursery, files: int) -> None:
-    (few_calls, few_frames), (calls, frames) = await cost(nursery, 200), await cost(nursery, files)
-    print(few_calls, few_frames, calls, frames)
+async def test_the_cost_follows_the_differences_not_the_tree(nursery: trio.Nursery) -> None:
+    """Sixteen times the files add one level of buckets to each of the two large directories on the way."""
+    (few_calls, few_frames), (calls, frames) = await cost(nursery, 200), await cost(nursery, 3200)
     assert calls <= few_calls + 2 and frames <= 2 * few_frames
 
 
