@@ -93,8 +93,8 @@ class HoldManager(Component):
             restored.difference_update(one.path for one in (seen if restored else ()))
             guard, older = shared.deletion_guard, lost.older.values()
             if len(older) >= guard.least and not are_copies(shared.tree, older, lost.vanished, guard.least):
-                paths = [*(() if guard.off(now) else lost.vanished), *lost.older]
-                if (loss := guard.judge(shared.tree, paths, now, len(older))) is not None:
+                gone = {} if guard.off(now) else lost.vanished
+                if (loss := guard.judge_scan(shared.tree, gone, older)) is not None:
                     self._hold(shared, Hold(str(loss), loss), now)
                     return ()
             return self.pending_deletions.sift(shared, seen, lost, now)
@@ -114,7 +114,7 @@ class HoldManager(Component):
         self, shared: SharedTree, hold: Hold, seen: Sequence[Observation], now: int
     ) -> Sequence[Observation]:
         lost = losses(shared.tree, seen)
-        loss = shared.deletion_guard.judge(shared.tree, [*lost.vanished, *lost.older], now, len(lost.older))
+        loss = shared.deletion_guard.judge_scan(shared.tree, lost.vanished, lost.older.values())
         if loss is None:
             self._release(shared, "no files are missing any more")
             return seen
@@ -152,7 +152,7 @@ class HoldManager(Component):
 
     def _release(self, shared: SharedTree, how: str) -> None:
         shared.holds.whole_tree = None
-        shared.deletion_guard.forget()
+        shared.deletion_guard.forget(self.ctx.now)
         self.ctx.notify("tree_released", tree=shared.name, reason=how)
 
     # --- pauses of the disk -----------------------------------------------------------------------
@@ -248,7 +248,7 @@ class HoldManager(Component):
         """Tell one peer, or all, what is held here, if anything is."""
         hold, kept = shared.holds.whole_tree, shared.holds.deletions
         if hold is not None:
-            gone, of = (hold.loss.gone, hold.loss.shown_of) if hold.loss is not None else (0, 0)
+            gone, of = (hold.loss.gone, hold.loss.of) if hold.loss is not None else (0, 0)
             body = Decision(shared.tag, Verdict.ASKED, gone, of, text=hold.reason).pack()
             self.ctx.cluster.send(Kind.DECISION, body, now, peer)
         elif kept is not None and kept.loss is not None:
@@ -257,7 +257,7 @@ class HoldManager(Component):
                 shared.tag,
                 Verdict.KEPT,
                 kept.loss.gone,
-                kept.loss.shown_of,
+                kept.loss.of,
                 max(0, kept.loss.told),
                 kept.since,
                 left,
@@ -371,13 +371,13 @@ class HoldManager(Component):
             return False
         if verdict is Verdict.APPROVE:
             self.pending_deletions.let_go(shared, now, "approved", approved=True)
-            shared.deletion_guard.forget()
+            shared.deletion_guard.forget(now)
             return True
         paths = shared.local_only.gone()
         let_go(self.ctx, shared, list(shared.local_only.known), set(), now, undo=True)
         shared.changed_at = now
         self.pending_deletions.over(shared, "restoring", now)
-        shared.deletion_guard.forget()
+        shared.deletion_guard.forget(now)
         self.deletion_restore.fetch(shared, paths, now)
         return True
 

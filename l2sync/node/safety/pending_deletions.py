@@ -22,7 +22,7 @@ from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
-from l2sync.node.tree.deletion_guard import QUIET, Losses, as_peers_have_it
+from l2sync.node.tree.deletion_guard import QUIET, Losses, as_peers_have_it, size_of
 from l2sync.node.tree.holds import Withheld
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -52,7 +52,11 @@ class PendingDeletions:
     def sift(self, shared: SharedTree, seen: Sequence[Observation], lost: Losses, now: int) -> Sequence[Observation]:
         """Returns the observations of a scan that may be sent now. Deletions that have to wait are held."""
         guard, known = shared.deletion_guard, shared.local_only.known
-        found = self._found_again(shared, seen, lost, now)
+        listed = PackedObservations.of(seen)
+        standing = listed.without({one.path for one in listed.exceptions if one.kind is TOMBSTONE}).paths
+        if not shared.first or lost.vanished:  # a first scan finds no new files
+            guard.scanned(size_of(shared.tree) - len(known), standing, lost, now)
+        found = self._found_again(shared, standing, lost, now)
         held = shared.holds.deletions
         if (
             not shared.first
@@ -67,7 +71,7 @@ class PendingDeletions:
         minor = {path: vanished.pop(path) for path in spared}
         moved = guard.moves.went(vanished, minor)
         gone = [path for path in vanished if path not in moved]
-        if gone and not guard.off(now) and guard.waits(gone, now, self._under_way(shared, now)):
+        if gone and not guard.off(now) and guard.waits(shared.tree, gone, now, self._under_way(shared, now)):
             guard.moves.watch_for(vanished[path] for path in gone)
             shared.local_only.keep(map(_at, gone))
             shared.local_only.keep(lost.older.values())  # both may have one cause: an old snapshot of the tree
@@ -87,15 +91,12 @@ class PendingDeletions:
             self.over(shared, "all files were moved", now)
         return told
 
-    def _found_again(
-        self, shared: SharedTree, seen: Sequence[Observation], lost: Losses, now: int
-    ) -> list[Observation]:
+    def _found_again(self, shared: SharedTree, standing: list[TreePath], lost: Losses, now: int) -> list[Observation]:
         """Record new paths. Returns held deletions that turn out to be moves: those no longer wait."""
         moves, known = shared.deletion_guard.moves, shared.local_only.known
         resting = shared.holds.deletions is not None and shared.holds.deletions.loss is None
         moves.look(now, shared.scan_parts is not ScanParts.NONE or resting)
-        listed = PackedObservations.of(seen)
-        moves.stand(listed.without({one.path for one in listed.exceptions if one.kind is TOMBSTONE}).paths)
+        moves.stand(standing)
         paths = moves.came(lost.fresh) if not shared.first else []
         return [_moved(path) for path in paths if known.pop(path, None) is not None]
 
@@ -129,7 +130,7 @@ class PendingDeletions:
         """More was deleted: set the time of the next judgement."""
         if (held := shared.holds.deletions) is None:
             held = shared.holds.deletions = Withheld(now, now, None)
-            shared.deletion_guard.waiting(now)
+            shared.deletion_guard.window.waiting_since = now
         held.last, held.revision = now, shared.local_only.revision
         held.judge_at = now + QUIET
         if held.loss is None:
@@ -201,14 +202,14 @@ class PendingDeletions:
             held.scans_asked_at = now
             self.ctx.emit(AwaitScans(shared.name, now))
             return
-        held.judge_at = held.scans_asked_at = None
+        held.judge_at = held.scans_asked_at = guard.window.waiting_since = None
         first, changed = held.loss is None, str(held.loss) != str(loss)
         held.loss = loss
         if first:
             shared.changed_at = now
             held.alarm_at = now + shared.setup.brake_grace
             day = self.ctx.day(now)
-            held.since = 0 if day is None else day - 1 - (now - min(held.begun, guard.begun(now))) // SECOND
+            held.since = 0 if day is None else day - 1 - (now - min(held.begun, loss.begun)) // SECOND
             held.since = kept.since if kept is not None else held.since
             self._remember(shared, kept or KeptBack(loss.told, loss.of, held.since))
             guard.moves.settle()
@@ -283,7 +284,7 @@ class PendingDeletions:
         held, shared.holds.deletions = shared.holds.deletions, None
         shared.local_only.clear()
         self._remember(shared, None)
-        shared.deletion_guard.waiting(None)
+        shared.deletion_guard.window.waiting_since = None
         shared.deletion_guard.moves.settle()
         if held is not None and held.loss is not None:
             self.ctx.notify("tree_released", tree=shared.name, reason=how)
@@ -292,7 +293,7 @@ class PendingDeletions:
 def _is_slow(shared: SharedTree, held: Withheld, now: int) -> bool:
     """Whether a deletion has gone on for a while, at a rate at which it will not become too large."""
     lasted, guard = now - held.begun, shared.deletion_guard
-    return lasted >= _PATIENCE and not guard.may_become_too_much(shared.tree, shared.local_only.gone(), lasted)
+    return lasted >= _PATIENCE and not guard.may_become_too_much(shared.local_only.gone(), lasted)
 
 
 def _judgement_due(held: Withheld) -> int | None:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 
 import msgspec
 
@@ -26,10 +27,10 @@ from l2sync.modtree.entry import lingering, tombstone_mode
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.packed_entries import is_deletion
 from l2sync.modtree.packed_observations import PackedObservations
-from l2sync.modtree.renames import Moves
+from l2sync.modtree.renames import Moves, likeness
 from l2sync.modtree.tree import packed_at
 
-from .deletion_window import WINDOW, LossWindow
+from .deletion_window import WINDOW, Change, LossWindow, split
 from .repacks import Repacks
 
 LEAST = 20
@@ -55,8 +56,8 @@ class Loss:
     tops: int
     older: int = 0
     told: int = 0
-    total: int = 0
-    """The entries that the tree would have without the loss. ``of`` leaves out those made since the first loss."""
+    begun: int = 0
+    """When the first of them vanished (ns), if the guard has seen that."""
 
     @property
     def which(self) -> str:
@@ -65,18 +66,11 @@ class Loss:
         more = self.tops - len(told)
         return ", ".join(told) + (f" and {more:,} more" if more > 0 else "")
 
-    @property
-    def shown_of(self) -> int:
-        """The whole that people are told: all entries, unless the loss is too large only among the older ones."""
-        return max(self.of, self.total) if self.gone * 100 > self.percent * self.total else self.of
-
     def __str__(self) -> str:
-        of = self.shown_of
-        share = min(100, -(-100 * self.gone // max(1, of)))
-        newer = f"; {self.total - of:,} newer ones don't count" if self.total > of else ""
+        share = min(100, -(-100 * self.gone // max(1, self.of)))
         state, older = ("missing or older", f"; {self.older:,} are older") if self.older else ("missing", "")
-        limit = f"{share} %, the limit is {self.percent} % within a minute{older}{newer}"
-        return f"{self.gone:,} of {of:,} entries are {state} ({limit}): {self.which}"
+        limit = f"{share} %, the limit is {self.percent} % within a minute{older}"
+        return f"{self.gone:,} of {self.of:,} entries are {state} ({limit}): {self.which}"
 
 
 @dataclass(slots=True)
@@ -97,91 +91,110 @@ class DeletionGuard:
     """The conflict copies that a user's `resolve` is removing. Their loss is ignored."""
     moves: Moves = field(default_factory=Moves)
     repacks: Repacks = field(default_factory=Repacks)
-    _lately: LossWindow = field(default_factory=LossWindow)
-    _run: tuple[int, int] = (-WINDOW, 0)
-    """The time of the last loss, and the number of losses up to it without a pause."""
+    window: LossWindow = field(default_factory=LossWindow)
+    _run: tuple[int, int, int] = (0, -WINDOW, 0)
+    """The losses that have followed each other without a pause: the times of the first and last, and their number."""
 
     def off(self, now: int) -> bool:
         """Whether all deletions may pass."""
         return self.percent >= 100 or now < self.open_until
 
-    def born(self, paths: Iterable[TreePath], now: int) -> None:
-        """These paths are new. If they vanish, that is no loss of what there was when the window began."""
-        if self.percent < 100:
-            self._lately.expire(now)
-            self._lately.came(paths, now)
+    def born(self, tree: ModTree, paths: Collection[TreePath], now: int) -> None:
+        """A commit has added these paths to the tree."""
+        if paths:
+            self.window.record(Change(now, size_of(tree) - len(paths), b"\0".join(paths)))
 
-    def waits(self, gone: Collection[TreePath], now: int, joins: bool) -> bool:
-        """Whether these losses have to wait. A few pass at once, unless they belong (``joins``) to a waiting deletion.
-
-        Temporary files don't count for that: they did not exist when the window began.
-        """
-        self._lately.expire(now)
-        old = sum(map(self._lately.counts, gone))
-        last, before = self._run
-        count = old + (before if now - last < QUIET else 0)
-        if old:
-            self._run = now, count
-        return count >= self.least or len(gone) >= self.least or bool(joins and old)
-
-    def waiting(self, since: int | None) -> None:
-        """Set since when (ns) losses wait; None: none do."""
-        self._lately.waiting_since = since
+    def scanned(self, size: int, standing: Iterable[TreePath], lost: Losses, now: int) -> None:
+        """Record a scan of a tree that had ``size`` entries. ``standing``: the observed paths that exist."""
+        came = PackedObservations.of(lost.fresh).paths
+        went = {path: likeness(old) for path, old in lost.vanished.items()}
+        self.window.record(Change(now, size, b"\0".join(came), b"\0".join(set(standing).difference(came)), went))
 
     def went(self, tree: ModTree, paths: Collection[TreePath], now: int) -> None:
         """These losses are sent to the other nodes. The tree still has their entries."""
-        if self.percent < 100:
-            self._lately.went(filter(self._lately.counts, self.repacks.unpacked(tree, paths)), now)
-            self._lately.ended(paths)
+        self.window.record(Change(now, size_of(tree), sent=self.repacks.unpacked(tree, paths)))
 
-    def judge(self, tree: ModTree, gone: Collection[TreePath], now: int, older: int = 0) -> Loss | None:
-        """Judge losses that are not in the tree yet, together with those sent within the window. None: they may pass.
-
-        ``older``: how many of them only fell back to an older version.
+    def waits(self, tree: ModTree, gone: Collection[TreePath], now: int, joins: bool) -> bool:
+        """Whether a scan's losses have to wait. A few pass at once, unless they belong (``joins``) to a waiting
+        deletion, or make one too large. Temporary files, which came after the run of losses began, do neither.
         """
-        if self.percent >= 100:
+        first, last, count = self._run
+        if now - last >= QUIET:
+            first, count = first if joins else now, 0
+        recent = takewhile(lambda change: change.at > first, reversed(self.window.changes))
+        old = set(gone).difference(*(split(change.came) for change in recent if len(gone) < self.least))
+        if old:
+            self._run = first, now, count + len(old)
+        return count + len(old) >= self.least or (bool(old) and (joins or self.judge(tree, gone, now) is not None))
+
+    def judge(self, tree: ModTree, gone: Collection[TreePath], now: int) -> Loss | None:
+        """Judge the waiting losses, with those sent within the window, by the manual's rule. None: they may pass."""
+        self.window.expire(now)
+        smallest = min((change.size for change in self.window.changes), default=0)
+        if not self._too_much(len(gone) + sum(len(change.sent) for change in self.window.changes), smallest):
             return None
-        self._lately.expire(now)
-        unpacked = self.repacks.unpacked(tree, gone)
-        for count, of in self._sums(tree, unpacked) if unpacked else ():
-            if self._too_much(count, of):
-                return self._loss(tree, gone, of, self._lately.lost, older)
-        return None
+        since = self._beginning(tree, gone) if smallest >= self.least else 0
+        if since is None or not (unpacked := self.repacks.unpacked(tree, gone)):
+            return None
+        lost = self._without_renamed(tree, self.window.lost(unpacked))
+        counts = [(change, len(cohort)) for change, cohort in self.window.cohorts(lost) if change.at >= since]
+        if (first := next((one for one, count in reversed(counts) if self._too_much(count, one.size)), None)) is None:
+            return None
+        told = next(len(cohort - set(gone)) for change, cohort in self.window.cohorts(lost) if change is first)
+        return self._loss(gone, first.size, told, begun=first.at)
+
+    def _beginning(self, tree: ModTree, gone: Collection[TreePath]) -> int | None:
+        """When the first old name vanished, or the current run of losses began (ns). None: enough old names stay."""
+        new, old, since = set[TreePath](), set[TreePath](), self._run[0]
+        for change in self.window.changes:
+            old |= change.went.keys() - new
+            new.update(set(split(change.came)) - old)
+            since = min(since, change.at) if old else since
+        before, kept = self.window.changes[0].size, size_of(tree) - len(gone) - len(_living(tree, new.difference(gone)))
+        return since if (before - kept) * 100 > self.percent * before else None
+
+    def _without_renamed(self, tree: ModTree, lost: set[TreePath]) -> set[TreePath]:
+        """Remove the files that were renamed onto others: one for each edited path that has a lost file's content."""
+        edited = {path for change in self.window.changes for path in split(change.edited)}
+        targets = Counter(map(likeness, _living(tree, edited - lost)))
+        for change in reversed(self.window.changes):
+            for path, face in change.went.items():
+                if targets.get(face) and path in lost:
+                    targets[face] -= 1
+                    lost.remove(path)
+        return lost
 
     def again(self, tree: ModTree, told: int, of: int, gone: Collection[TreePath], standing: int) -> Loss | None:
         """Judge a held loss again. None: it is no longer too large. ``standing``: those of ``told`` still gone."""
         unpacked = self.repacks.unpacked(tree, gone)
         is_held = bool(unpacked) and self._too_much(told + len(unpacked), of)  # ``standing`` rests on the wall clock
-        return self._loss(tree, gone, of, min(told, standing)) if is_held else None
+        return self._loss(gone, of, min(told, standing)) if is_held else None
 
-    def _loss(self, tree: ModTree, gone: Collection[TreePath], of: int, told: int, older: int = 0) -> Loss:
-        """Describe a loss. It counts all that is missing, packed or not, because a decision applies to all of it."""
+    def judge_scan(self, tree: ModTree, gone: Mapping[TreePath, Entry], older: Collection[Observation]) -> Loss | None:
+        """Judge one scan that may show an earlier state, without the work files that were renamed onto older ones."""
+        targets = set(map(likeness, older))
+        missing = [path for path, old in gone.items() if likeness(old) not in targets]
+        lost, of = [*missing, *(one.path for one in older)], size_of(tree) - len(gone) + len(missing)
+        is_held = self._too_much(len(self.repacks.unpacked(tree, lost)), of)
+        return self._loss(lost, of, 0, len(older)) if is_held else None
+
+    def _loss(self, gone: Collection[TreePath], of: int, told: int, older: int = 0, begun: int = 0) -> Loss:
+        """Describe a loss. It counts all that is missing, spared or not, because a decision applies to all of it."""
         named, count = _topmost(gone), told + len(gone)
-        tops = tuple(named[:_NAMED])
-        return Loss(count, max(of, count), self.percent, tops, len(named), older, told, _alive(tree) + told)
+        return Loss(count, max(of, count), self.percent, tuple(named[:_NAMED]), len(named), older, told, begun)
 
-    def may_become_too_much(self, tree: ModTree, gone: Collection[TreePath], lasted: int) -> bool:
+    def may_become_too_much(self, gone: Collection[TreePath], lasted: int) -> bool:
         """Whether a deletion that has lasted so long (ns) will be too large within a minute, at the same rate."""
-        more = max(0, WINDOW // max(1, lasted) - 1) * len(gone)
-        return any(self._too_much(count + more, of) for count, of in self._sums(tree, gone))
-
-    def _sums(self, tree: ModTree, gone: Collection[TreePath]) -> tuple[tuple[int, int], tuple[int, int]]:
-        """Two pairs (lost, of): the whole window and the tree at its beginning; this scan and the tree now."""
-        lately, alive = self._lately, _alive(tree)
-        in_all = lately.lost + sum(map(lately.counts, gone))
-        return (in_all, max(0, alive - lately.born) + lately.lost), (len(gone), alive)
+        more, cohorts = max(0, WINDOW // max(1, lasted) - 1) * len(gone), self.window.cohorts(self.window.lost(gone))
+        return any(self._too_much(len(cohort) + more, change.size) for change, cohort in cohorts)
 
     def _too_much(self, count: int, of: int) -> bool:
-        return count >= self.least and count * 100 > self.percent * of
+        return self.percent < 100 and count >= self.least and count * 100 > self.percent * of
 
-    def begun(self, now: int) -> int:
-        """The time of the oldest loss that still counts (ns)."""
-        self._lately.expire(now)
-        return min(self._lately.first, now)
-
-    def forget(self) -> None:
-        """Forget all losses, since a user has decided about them."""
-        self._lately.forget()
+    def forget(self, now: int) -> None:
+        """Forget all losses, since a user has decided about them. For a minute, what comes back counts in full."""
+        self.window = LossWindow()
+        self.window.record(Change(now, 0))
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,8 +299,13 @@ def unversioned(seen: Observation, old: Entry) -> Entry:
     return msgspec.structs.replace(made, mode=mode, uid=old.uid, gid=old.gid, mtime_ns=old.mtime_ns, xattrs=xattrs)
 
 
-def _alive(tree: ModTree) -> int:
+def size_of(tree: ModTree) -> int:
+    """The number of a tree's entries, without its root."""
     return tree.alive - (tree.get(ROOT) is not None)
+
+
+def _living(tree: ModTree, paths: Iterable[TreePath]) -> list[Entry]:
+    return [entry for entry in map(tree.get, paths) if entry is not None and not entry.deleted]
 
 
 def _topmost(lost: Collection[TreePath]) -> list[tuple[TreePath, int]]:

@@ -128,10 +128,10 @@ def test_what_is_made_and_deleted_within_the_window_does_not_add_up() -> None:
         tree.wait(S)
     tree.delete(tree.old[:400])
     tree.wait(S)
-    assert tree.told(tree.old) == 400, "with the first few, not half of what there was"
+    assert tree.told(tree.old) == 400, "not half of what there was"
     tree.delete(tree.old[400:520])
     tree.wait(S)
-    assert tree.told(tree.old) == 400 and tree.reason.startswith("535 of 1,015 entries are missing (53 %")
+    assert tree.told(tree.old) == 400 and tree.reason.startswith("520 of 1,000 entries are missing (52 %")
 
 
 def test_what_goes_at_once_counts_however_young_it_is() -> None:
@@ -193,17 +193,13 @@ def test_what_is_new_does_not_hide_how_much_of_the_old_goes() -> None:
     assert tree.told(tree.old) == 1 and tree.reason.startswith("20 of 20 entries are missing")
 
 
-def test_more_new_paths_than_are_remembered_are_no_harm_but_count(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(deletion_window, "REMEMBERED", 65)
-    tree = Given(10)
-    tree.delete(tree.old[:1])
+def test_more_new_paths_than_are_remembered_count_in_full(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(deletion_window, "MAX_BYTES", 100)
+    tree = Given(LEAST)
     tree.make(many := named(b"f", 200))
-    tree.delete(many[100:150])
+    tree.delete(many[:150])
     tree.wait(S)
-    assert tree.told(many) == 50
-    tree.delete(many[150:])
-    tree.wait(S)
-    assert tree.told(many) == 50, "held too early rather than too late"
+    assert tree.told(many) == 0 and tree.reason, "held too early rather than too late"
 
 
 def test_what_was_moved_is_no_loss_whichever_is_seen_first() -> None:

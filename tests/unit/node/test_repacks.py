@@ -174,17 +174,8 @@ def test_repacking_neither_hides_another_loss_nor_adds_to_it() -> None:
 
 def test_the_counts_include_young_entries_that_remain() -> None:
     tree = Given(1)
-    tree.delete(tree.old)  # a lock file: the window begins
+    tree.delete(tree.old)  # a lock file
     tree.make(young := named(b"f", 385))
     tree.delete(young[:315])
     tree.wait(S)
-    assert tree.reason.startswith("316 of 386 entries are missing (82 %")
-
-
-def test_the_counts_name_the_entries_that_are_left_out_of_the_share() -> None:
-    tree = Given(20)
-    tree.delete(tree.old[:1])
-    tree.make(named(b"new", 1000))
-    tree.delete(tree.old[1:])
-    tree.wait(S)
-    assert tree.reason.startswith("20 of 20 entries") and "; 1,000 newer ones don't count)" in tree.reason
+    assert tree.reason.startswith("315 of 385 entries are missing (82 %")
