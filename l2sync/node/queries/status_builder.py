@@ -229,7 +229,7 @@ class StatusBuilder:
             yield HeldInfo(self.ctx.name, hold.reason, whole=True)
         elif kept is not None and kept.loss is not None:
             loss = kept.loss
-            numbers = loss.gone, loss.shown_of, max(0, loss.told), kept.since
+            numbers = loss.gone, loss.of, max(0, loss.told), kept.since
             yield HeldInfo(self.ctx.name, str(loss), *numbers, waiting=not kept.asks)
         for told in shared.holds.by_peers.values():
             name, _, reason = told.partition(": ")

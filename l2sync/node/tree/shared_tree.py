@@ -295,7 +295,6 @@ class SharedTree:
             if self.on_change is not None and not self.first:
                 # The first scan of an unknown tree finds old files. Nobody has changed them, so they are not logged.
                 self.on_change(pairs, True)
-        self.deletion_guard.born(_born(pairs), now)
         return made
 
     def _plain_kinds(
@@ -515,7 +514,7 @@ class SharedTree:
         put_packed(self.tree, files.entries.as_bytes())
         if taken:
             self.changed_at = now
-        self.deletion_guard.born(_born(pairs), now)
+        self.deletion_guard.born(self.tree, _born(pairs), now)
         return [] if self.receives_only else twice
 
     def crowded(self, now: int) -> Mapping[TreePath, list[TreePath]]:
