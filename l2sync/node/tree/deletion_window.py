@@ -61,13 +61,17 @@ class LossWindow:
             lost.update(change.sent)
         return lost.union(waiting)
 
-    def cohorts(self, lost: Set[TreePath]) -> Iterator[tuple[Change, Set[TreePath]]]:
-        """Each change that took lost paths, newest first, with all that existed before it. The set is reused."""
-        cohort = set[TreePath]()
+    def cohorts(self, lost: Iterable[TreePath]) -> Iterator[tuple[Change, Set[TreePath]]]:
+        """Each change that took lost paths for the last time, newest first, with all that existed before it.
+
+        The set is valid until the next step.
+        """
+        cohort, earlier = set[TreePath](), set(lost)
         for change in reversed(self.changes):
             cohort.difference_update(split(change.came) if cohort else ())
-            if taken := [path for path in change.went if path in lost]:
-                cohort.update(taken)
+            if taken := earlier.intersection(change.went):
+                earlier -= taken
+                cohort |= taken
                 yield change, cohort
 
 

@@ -140,6 +140,15 @@ def test_a_rename_makes_no_work_file() -> None:
     assert tree.reason.startswith("350 of 400 entries")
 
 
+def test_a_renamed_file_is_not_lost_with_the_next_one_of_its_name() -> None:
+    tree = Given(60)
+    tree.look(*renamed(tree, [(path, b"moved/" + path) for path in tree.old]))
+    tree.look(*(file(path, 2, 2) for path in tree.old[:40]))
+    tree.delete(tree.old[:40])
+    tree.wait(S)
+    assert not tree.reason
+
+
 def test_a_name_that_many_files_are_renamed_onto_keeps_only_one() -> None:
     tree = Given(41)
     for path in tree.old[1:]:
