@@ -41,6 +41,7 @@ def judge(world: World) -> None:
     _as_the_rules_say(world)
     _gone_for_good(world)
     no_batch_given_up(world)
+    world.holds.judge()
 
 
 def _gone_for_good(world: World) -> None:

@@ -94,6 +94,7 @@ class Ledger:
     def acted(self, host: Host, before: dict[TreePath, Thing], after: dict[TreePath, Thing]) -> None:
         """A user has changed these paths."""
         self.farewells.changed(host, before.keys() | after.keys())
+        self.world.holds.note(host, before.keys() - after.keys())
         if host.receives:
             self._acted_apart(host, before, after)
             return
@@ -145,6 +146,7 @@ class Ledger:
         """What was not on its disk is gone; that is no fault where the agent had not known of it either."""
         secured, buried = self.secured.get(host.number, {}), self.buried.get(host.number, set())
         self.farewells.shaken(host, before.keys() | after.keys())
+        self.world.holds.note(host, before.keys() - after.keys())
         for path in sorted(before.keys() | after.keys()):
             old, new = before.get(path), after.get(path)
             if old == new:
@@ -170,6 +172,7 @@ class Ledger:
         if effect.level != "debug":
             told = " ".join(f"{key}={value}" for key, value in effect.fields.items())
             self.say(f"{host.name}: {effect.event} {told}")
+        self.world.holds.notified(host, effect.event, effect.fields.get("reason"))
         if effect.event == "session_outworn" and "snapshot of its memory" in str(effect.fields):
             raise Violation(f"false alarm: {host.name} ends its session, though no memory is ever rolled back here")
 
@@ -183,6 +186,8 @@ class Ledger:
     def stepped(self, host: Host) -> None:
         """A step of disk work is done: look at what came to the index, and at what users can see."""
         store = host.store
+        if store.noted:
+            self.world.holds.note(host)
         for entry in store.noted:
             self._indexed(host, entry)
         store.noted.clear()

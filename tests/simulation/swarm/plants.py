@@ -19,7 +19,7 @@ from l2sync.frames import Kind as FrameKind
 from l2sync.modtree import Entry, Order, Resolution, conflict_path
 from l2sync.node.base import context
 from l2sync.node.batches import batch_composer, commit_stages, merge_plan, obsolete_entries
-from l2sync.node.tree import caught_up, shared_tree, write_counter
+from l2sync.node.tree import caught_up, deletion_guard, shared_tree, write_counter
 
 from . import applying, store
 
@@ -188,6 +188,8 @@ PLANTS: dict[str, Plant] = {
     "never-behind": Plant("a node takes pointers whatever it has missed", caught_up.CaughtUp, "with_peer", _yes),
     "no-overtaking": Plant("small changes wait their turn", batch_composer.BatchComposer, "_would_wait", _no),
     "adopt-nothing": Plant("what a crash cut short is not adopted", store.Store, "_adopt", _close_journals),
+    "hold-nothing": Plant("no deletion is too large", deletion_guard.DeletionGuard, "judge", _nothing),
+    "hold-work-files": Plant("work files are losses", deletion_guard.DeletionGuard, "_beginning", lambda *_: 0),
     "keep-no-bytes": Plant("the hashed bytes of a busy file are not kept", store.Store, "keep_bytes", _nothing),
     "give-up-batches": Plant("a file that changes ends its whole batch", context.Context, "supports", _cannot_withdraw),
 }

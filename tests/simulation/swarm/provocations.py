@@ -148,6 +148,13 @@ def _session_taken_over_by_a_recording(seed: int) -> Scenario:
     return _scenario(seed, 3, [Op(at, do) for at, do in steps.items()])
 
 
+def _directory_is_removed(place: str) -> Callable[[int], Scenario]:
+    """A tree has `old` from the start, and gets the larger `new`."""
+    files = [Op(0, "save", 0, f"old/{number}", size=20) for number in range(10)]
+    operations = [*files, Op(3000, "unpack", 0, "new", size=15), Op(6000, "raze", 0, place)]
+    return lambda seed: _scenario(seed, 2, operations, brake=30)
+
+
 PROVOCATIONS: dict[str, Provocation] = {
     "grant-unheard": Provocation("two holders", _contended_locks),
     "count-any-ack": Provocation("two holders", _contended_locks),
@@ -173,6 +180,8 @@ PROVOCATIONS: dict[str, Provocation] = {
     "never-behind": Provocation("too early", _case("link-switched-while-a-host-is-away")),
     "no-overtaking": Provocation("held up", _case("small-change-behind-a-backlog")),
     "adopt-nothing": Provocation("not written", _killed_in_a_commit),
+    "hold-nothing": Provocation("not held", _directory_is_removed("old")),
+    "hold-work-files": Provocation("held needlessly", _directory_is_removed("new")),
     "keep-no-bytes": Provocation("starved", make_busy),
     "give-up-batches": Provocation("given up", make_busy),
 }

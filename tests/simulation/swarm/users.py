@@ -56,6 +56,7 @@ class Users:
         host = self.world.hosts[op.host]
         act: Callable[[Host, Operation], str | None] = getattr(self._doers.get(op.do, self), "do_" + op.do)
         outcome = act(host, op)
+        self.world.holds.note(host)
         if outcome != "nothing":
             self.world.ledger.say(f"{op.do} {host.name} {op.path} {op.to} {op.size or ''} {outcome or ''}".rstrip())
 
@@ -303,6 +304,7 @@ class Users:
     def do_jump(self, host: Host, op: Operation) -> str | None:
         """The monotonic clock leaps ahead (ms), as after a machine was suspended."""
         host.offset += op.size * MS
+        self.world.holds.clock_jumped(host)
         host.pump()
         return None
 
@@ -398,6 +400,7 @@ class Users:
                     host.number
                 ].pop()
             host.start()
+            self.world.holds.note(host)
         self._decide()
 
     def _decide(self) -> None:

@@ -11,6 +11,7 @@ from l2sync.cluster import PeerState
 from tests.rig.joined_segments import JoinedSegments, WideRules
 from tests.rig.simulated_segment import Rules, SimulatedSegment
 
+from .holds import HoldJudge
 from .host import Host
 from .ledger import Ledger
 from .locks import LockJudge
@@ -49,6 +50,7 @@ class World:
         self.ledger = Ledger(self)
         self.locks = LockJudge(self)
         self.order = OrderJudge(self)
+        self.holds = HoldJudge(self)
         self._queue: list[tuple[int, int, Callable[[], None]]] = []
         self._order = 0
         self._stale: set[Host] = set()
