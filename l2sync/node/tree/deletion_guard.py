@@ -131,7 +131,8 @@ class DeletionGuard:
         """Judge the waiting losses, with those sent within the window, by the manual's rule. None: they may pass."""
         self.window.expire(now)
         smallest = min((change.size for change in self.window.changes), default=0)
-        if not self._too_much(len(gone) + sum(len(change.sent) for change in self.window.changes), smallest):
+        at_most = len(gone) + sum(len(change.sent) for change in self.window.changes)
+        if not (self._too_much(at_most, smallest) and self.may_become_too_much(gone, WINDOW)):  # these two are cheap
             return None
         since = self._beginning(tree, gone) if smallest >= self.least else 0
         if since is None or not (unpacked := self.repacks.unpacked(tree, gone)):
