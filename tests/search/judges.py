@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, ClassVar, NoReturn
 from l2sync.frames import Kind
 from l2sync.frames.header import MORE_FOLLOWS
 from l2sync.schema.status import HeldInfo, Status
+from tests.rig.deletion_rule import DiskHistory, Entries
 from tests.rig.simulated_segment import Rules
 
-from .disk import State, ancestors, is_copy, is_stashed
-from .kernel import SECOND, START
+from .disk import State, View, ancestors, is_copy, is_stashed
+from .kernel import MS, SECOND, START
 from .permissions import is_merge
 from .record import DESTROYED, Act, Change, Record, same_content, same_file
 
@@ -494,16 +495,71 @@ class TrueWords(Judge):
 
 
 class Holds(Judge):
-    """Only a mass deletion, or a tree in doubt, is held. A hold counts no more than users have deleted.
+    """A deletion is held if the manual's rule says so, and only then. Else only a tree in doubt is held.
 
-    Once the deletion has come to rest, it counts all that the other hosts still have of it, unless they have changed
-    that meanwhile, or something in it. A tree is also in doubt if many files were replaced by older ones, as from a
-    backup (docs/protocol.md, "Whole trees").
+    A hold counts no more than users have deleted. Once the deletion has come to rest, it counts all that the other
+    hosts still have of it, unless they have changed that meanwhile, or something in it. A tree is also in doubt if many
+    files were replaced by older ones, as from a backup (docs/protocol.md, "Whole trees").
     """
 
     name = "holds"
 
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._disks = {host: self._history({}) for host in world.hosts}
+        self._noted = dict.fromkeys(world.hosts, 0)
+        """How many acts there were when a host's disk was last noted."""
+        self._judged: set[Host] = set()
+        """The hosts whose present hold is judged."""
+
+    def _history(self, view: View) -> DiskHistory:
+        history = DiskHistory(MASS, 50, SECOND + self.world.scenario.hashing_ms * MS)
+        history.note(0, _entries(view))
+        return history
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        view = self.record.disks[host.number].view
+        if host.agent is None and self.world.now < self.world.began:
+            self._disks[host] = self._history(view)
+            return
+        undone = view | {act.path: act.before for act in acts}  # a command or a fault may have changed the disk before
+        self._note(host, {path: state for path, state in undone.items() if state}, len(self.record.acts) - len(acts))
+        self._note(host, view, len(self.record.acts))
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        self._note(host, self.record.disks[host.number].view, len(self.record.acts))
+
+    def _note(self, host: Host, view: View, acts: int) -> None:
+        own = (act for act in self.record.acts[self._noted[host] : acts] if act.host == host.number)
+        self._disks[host].note(self.world.now, _entries(view), [act.path for act in own if act.after is None])
+        self._noted[host] = acts
+        self._judged &= self.world.in_grace
+        if host in self.world.in_grace and host not in self._judged:
+            self._judged.add(host)
+            self._check_reason(host)
+
+    def _check_reason(self, host: Host) -> None:
+        knows_ages = not self.world.commanded_at and not self.world.troubled(host, 0)
+        copies = sum(map(is_stashed, self.record.disks[host.number].view))  # they go with their directories
+        doubt = IN_DOUBT if host.in_doubt else self.by_release(self.world.began, host.number)
+        is_allowed = self._disks[host].allows_hold(knows_ages, copies)
+        self.check(is_allowed, f"{host.name} holds a deletion, but no large share of its tree is gone", doubt)
+
+    def converged(self) -> None:
+        world = self.world
+        for host, disk in self._disks.items():
+            decides = any(op.do in ("decide", "undo") and op.host == host.number for op in world.scenario.operations)
+            if decides or world.troubled(host, 0, "replaced"):
+                continue  # its user has allowed the deletion, or its agent does not know the tree
+            own = [one for one in world.troubles if one.host is host and one.kind not in ("cut", "deaf", "lock")]
+            outages = [(one.start, one.end or world.now) for one in (*own, *world.whole_holds)]
+            contested = {act.path for act in self.record.acts if act.host != host.number and act.after is None}
+            for found in disk.demanded_holds(outages, contested):
+                fault = f"{host.name} has not held the deletion of {found.gone} of {found.of} entries"
+                self.check(world.has_held(host.number, found.begin), fault, self.by_release(found.begin, host.number))
+
     def status_told(self, host: Host, status: Status) -> None:
+        self._note(host, self.record.disks[host.number].view, len(self.record.acts))
         for held in status.trees[0].held:
             if held.by == host.name:
                 if held.whole or not held.gone:
@@ -550,6 +606,12 @@ class Holds(Judge):
             if self.world.troubled(host, self.world.now - HOLDING, "pause", "stall", "full"):
                 doubt = "the host could not scan in the last 5 s"
             self.check(held.gone >= len(kept), f"{told}, but the others have {len(kept)} that it lacks", doubt)
+
+
+def _entries(view: View) -> Entries:
+    """The entries that the guard counts. A conflict copy is one wherever it is stored."""
+    paths = (path for path in view if path and (not is_stashed(path) or path.startswith(".l2sync/conflicts/")))
+    return {path: view[path].content if view[path].kind == "link" or view[path].size else None for path in paths}
 
 
 class Restores(Judge):
