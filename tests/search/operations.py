@@ -164,6 +164,8 @@ class Commands:
             others = (act for act in held if act.after is not None)
             unsent = (act for act in others if act.after.kind == "dir" or not world.was_everywhere(act, world.now))
             undone = deletions + [act for act in unsent if act.path in paths or act.after.kind == "dir"]
+            twins = ((act, one) for act in deletions for one in world.record.by_path[act.path] if one.after is None)
+            undone += [one for act, one in twins if one.is_concurrent(act)]  # they are merged into one deletion
             world.record.void.update({act: UNDONE for act in undone if act not in world.record.void})
 
     async def pause(self, op: Operation) -> None:
