@@ -275,7 +275,7 @@ def test_what_was_moved_stays_where_it_is_whoever_asks_for_it_back(braked: Clust
 
 
 def test_what_packagers_and_builders_do_alarms_nobody(cluster: Make) -> None:
-    made = filled(cluster)
+    made = cluster(3)
     a, b, _ = made.agents
     modules = a.tree / "node_modules"
 
@@ -286,7 +286,8 @@ def test_what_packagers_and_builders_do_alarms_nobody(cluster: Make) -> None:
             file.write_text(f"module {number} {version if number % 100 == 0 else ''}")
             os.utime(file, (500_000_000, 500_000_000))
 
-    install(0)
+    install(0)  # before the start: what has come within the last minute may go without a hold
+    made.start()
     made.flush()
     for version in (1, 2):
         shutil.rmtree(modules)
@@ -303,7 +304,7 @@ def test_what_packagers_and_builders_do_alarms_nobody(cluster: Make) -> None:
         path.write_text("built anew")
     made.flush()
     made.judge()
-    assert not alarmed(made) and count(b) == FILES + 501
+    assert not alarmed(made) and count(b) == 501
 
 
 def test_git_may_go_to_a_branch_that_has_nothing_in_common_once_a_user_has_said_so(cluster: Make) -> None:
