@@ -36,6 +36,8 @@ class Observed:
     """The observed paths that get a new version even if their state is unchanged: a file was renamed onto each."""
     deferred: frozenset[TreePath] = frozenset()
     """All paths that a scan has met, and whose results are yet to come, except files that wait for a close."""
+    new_names: Mapping[TreePath, TreePath] = field(default_factory=dict)
+    """In a partial tree: the new name of each renamed directory, until the index has the end of its old one."""
 
 
 @dataclass(frozen=True, slots=True)

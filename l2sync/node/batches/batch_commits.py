@@ -25,6 +25,7 @@ from .commit_queue import CommitQueue
 from .commit_stages import CommitStages
 from .confinement import confine
 from .entry_filter import adopt_standing, without_held_paths
+from .followed_renames import keep_old_names, with_followed_renames
 from .group_commit import absorb, group_of
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
@@ -125,7 +126,9 @@ class BatchCommits:
             set_obsolete_aside(self.ctx, shared, entries, now)
             is_current = shared.tree.changes == changes
             rule = rule._replace(blind=blind_replacements(self.ctx, shared, entries))
+            entries, new_names = with_followed_renames(batch, entries)
             plan = make_plan(shared.tree, entries, shared.receives_only, rule, compared if is_current else None)
+            keep_old_names(plan, new_names)
             batch.put_off.update(dict.fromkeys(sorted(plan.postponed), CATCHING_UP))  # so that the origin's flush waits
             keep_closed(plan, batch.closed)
             confine(self.ctx, shared, plan, unknown)

@@ -10,6 +10,8 @@ from typing import NamedTuple
 
 from l2sync.base.in_use import IN_USE
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, parent
+from l2sync.modtree.redirects import has_followed, is_vacated
+from l2sync.modtree.renames import likeness
 from l2sync.store.fs.in_use import InUse
 from l2sync.store.fs.openat import NOT_THERE, Swapped
 from l2sync.store.fs.tree_root import Beneath
@@ -58,6 +60,8 @@ class Outcomes:
         self.jobs: dict[TreePath, Job] = {}
         self.result = CommitResult()
         self._changed: set[TreePath] = set()
+        self._unmoved: set[int] = set()
+        """The `likeness` of each file that was to follow a partial host's rename, and was left out."""
         self.ended: list[Job] = []
         """Jobs whose targets are in place."""
         self.blocked: dict[TreePath, Blocked] = {}
@@ -132,10 +136,24 @@ class Outcomes:
         """End a job because a user has changed its path, or a directory that it ``is_below``. It will be scanned."""
         self.result.changed.append(job.path)
         self._changed.add(job.path)
-        if (is_below or not (job.before or job.status)) and job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE):
+        if has_followed(job.entry):
+            self._unmoved.add(likeness(job.entry))
+        elif (is_below or not (job.before or job.status)) and job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE):
             faulty = (path in self.result.failed or path in self._scans.unreadable for path in ancestors(job.path))
             self.lacks_file |= not any(faulty)  # else it may be left out for ever
         self.jobs.pop(job.path, None)
+
+    def lack_content(self, job: Job) -> None:
+        """End a job because the local file that was to supply its content has changed. The entry comes again.
+
+        A file that follows a rename has no other source. If it is busy, it must not hold up that rename for ever.
+        """
+        self.change(job)
+        self.lacks_file |= not has_followed(job.entry)
+
+    def is_unmoved(self, job: Job) -> bool:
+        """Whether a job would remove the old name of a file that has not followed a rename."""
+        return job.before is not None and is_vacated(job.entry) and likeness(job.before) in self._unmoved
 
     def wait(self, job: Job, below: bytes = b"") -> None:
         """End a job because its file is open for writing, or the file at this path relative to its directory."""
