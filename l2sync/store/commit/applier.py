@@ -366,10 +366,7 @@ class Applier:
         if job.path in self._batch.broken:
             self.outcomes.fail(job, self._batch.broken[job.path])
         else:
-            # The local file that was to supply the content has been changed since. That is no error: other nodes send
-            # the entry again.
-            self.outcomes.change(job)
-            self.outcomes.lacks_file = True
+            self.outcomes.lack_content(job)
 
     # --- the steps --------------------------------------------------------------------------------
 
@@ -472,7 +469,10 @@ class Applier:
             held.give_rights(job.entry, there, xattrs)
 
     def _keeps_name(self, job: Job) -> bool:
-        """Whether a job fails because what it would remove was moved, and could not get its new name."""
+        """Whether a job ends because what it would remove was moved, and could not get its new name."""
+        if self.outcomes.is_unmoved(job):
+            self.outcomes.change(job)
+            return True
         if (reason := self._kept_names.reason(job)) is not None:
             self.outcomes.fail(job, reason)
         return reason is not None
