@@ -412,6 +412,7 @@ class Scheduler:
             None if scan.paths is None or in_parts else tuple(scan.paths.difference(report.deferred)),
             unwitnessed=report.unwitnessed,
             rewritten=frozenset(rewritten_paths(found)),
+            new_names=report.new_names,
         )
         changes = classify(event.observations, found, self.pending.records, now, self.held.epoch)
         if report.more and found.only_links and self._precede_all(scan, changes):

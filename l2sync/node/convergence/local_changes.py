@@ -107,6 +107,8 @@ class LocalChanges(Component):
             self._looked(shared, event)
         shared.renamed |= event.renamed
         shared.rewritten |= event.rewritten
+        if event.observations:
+            shared.new_names = event.new_names
         unguarded = self._is_private(shared, event)
         admitted = event.observations if unguarded else self._hold_manager.admit(shared, event, now)
         shared.found.extend(_in_order(shared, admitted))

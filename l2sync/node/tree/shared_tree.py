@@ -33,6 +33,7 @@ from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries, is_de
 from l2sync.modtree.packed_merge import SAME_STATE, Comparison, with_joined_versions
 from l2sync.modtree.packed_observations import ObservationQueue, PackedObservations, Seen
 from l2sync.modtree.paths import parents
+from l2sync.modtree.redirects import with_redirect
 from l2sync.modtree.renames import moved_content
 from l2sync.modtree.repeats import as_repeat
 from l2sync.modtree.rights_version import ChangedInPlace, with_rights_version
@@ -124,6 +125,8 @@ class SharedTree:
     """Those of ``found`` that have got their names by a rename."""
     rewritten: set[TreePath] = field(default_factory=set)
     """Those of ``found`` that are writes even if their state is unchanged."""
+    new_names: Mapping[TreePath, TreePath] = field(default_factory=dict)
+    """`Observed.new_names` of the last scan that found anything."""
     changed_at: int = 0
     delta_bases: DeltaBases = field(default_factory=DeltaBases)
     tree: ModTree = field(init=False)
@@ -370,6 +373,8 @@ class SharedTree:
             entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
         if entry.kind is Kind.DIR:
             entry = with_generation(entry, old, bool(self.setup.exclude))
+        elif seen.path in self.new_names and entry.kind in (Kind.TOMBSTONE, Kind.LINK):
+            entry = with_redirect(entry, self.new_names[seen.path], self.setup.exclude, wall)
         if old is not None:
             self.delta_bases.note(old)
         self._written(entry)

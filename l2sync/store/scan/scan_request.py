@@ -51,3 +51,5 @@ class ScanReport(NamedTuple):
     """All known logs, whichever scan has met them."""
     retracted: frozenset[TreePath] = frozenset()
     """Old names that an earlier scan has reported, and that turn out to wait for their new names: see `old_names`."""
+    new_names: Mapping[TreePath, TreePath] = MappingProxyType({})
+    """See `Observed.new_names`."""

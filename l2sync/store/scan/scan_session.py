@@ -37,6 +37,7 @@ from .incremental_scan import IncrementalScan
 from .inode_spaces import recheck_old_links
 from .old_names import OldNames
 from .open_files import OpenFiles, logs_after
+from .renamed_directories import RenamedDirectories
 from .reported_paths import ReportedPaths
 from .scan_options import ScanOptions
 from .scan_request import ScanReport, ScanRequest
@@ -91,6 +92,7 @@ class ScanSession:
         Then what is found never gets into the index: each scan finds it again, but doesn't read it again.
         """
         self._identities = FileIdentities(index, ignore)
+        self._renamed = RenamedDirectories(index)
         self._look: IncrementalScan | None = None
         """A scan in portions that isn't finished."""
         self._fresh = False
@@ -388,6 +390,7 @@ class ScanSession:
             beneath.sync()
         else:
             make_durable(fresh, beneath)
+        new_names = self._renamed.scanned(beneath, found, self.seen) if self._ignore.exclude else {}
         for reported in found.signatures, files:
             self.seen.packed.update(reported)
             self._discarded.difference_update(reported)
@@ -398,8 +401,8 @@ class ScanSession:
         found.moved = self._identities.scanned(found, complete=not (self.unreadable or waits))
         missing = deleted if beneath.copies_aside else set()
         unwitnessed = self._unwitnessed(found) | lost_with_area(beneath, self._index, missing)
-        retracted = self._old_names.retracted
-        return ScanReport(observations, more, deferred, dict(self.unreadable), unwitnessed, found, logs, retracted)
+        unreadable, retracted = dict(self.unreadable), self._old_names.retracted
+        return ScanReport(observations, more, deferred, unreadable, unwitnessed, found, logs, retracted, new_names)
 
     def _needs_all(self, beneath: Beneath, request: ScanRequest, found: ScanResult) -> bool:
         """Whether a rule has to see the plain files of a result, too."""
