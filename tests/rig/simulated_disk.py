@@ -28,6 +28,7 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree.exclude_rules import NOTHING, ExcludeRules
+from l2sync.modtree.redirects import has_followed, is_vacated
 from l2sync.modtree.rights_version import ChangedInPlace, rights
 from l2sync.node.api import (
     AwaitScans,
@@ -246,7 +247,13 @@ class SimDisk:
             )
             found.append(ChangedInPlace(*astuple(seen)) if is_in_place and rights(old) != rights(seen) else seen)
             self.scanned_inodes[path] = inode
-        return Observed(self.name, tuple(found), paths is None, dict(self.cannot_read), looked=paths)
+        event = Observed(self.name, tuple(found), paths is None, dict(self.cannot_read), looked=paths)
+        return replace(event, new_names=self._new_names(found)) if self.exclude else event
+
+    def _new_names(self, found: list[Observation]) -> dict[TreePath, TreePath]:
+        places = {node.inode: path for path, node in self.files.items() if node.kind is Kind.DIR}
+        inodes = {seen.path: self.indexed_inodes.get(seen.path) for seen in found if seen.kind is not Kind.DIR}
+        return {old: places[inode] for old, inode in inodes.items() if inode in places}
 
     def _observe(self, path: TreePath) -> Observation:
         node = self.files.get(path)
@@ -412,7 +419,8 @@ class SimDisk:
                     failed[entry.path] = "no directory"
                     continue
             below = [p for p in self.files if p != entry.path and covers(entry.path, p)]
-            if entry.kind is not Kind.DIR and below:
+            lacks_source = has_followed(entry) and any(chunk.hash not in have for chunk in entry.chunk_list())
+            if (entry.kind is not Kind.DIR and below) or lacks_source or _is_unmoved(target, targets, applied):
                 changed.append(entry.path)
                 continue
             if entry.deleted:
@@ -426,6 +434,14 @@ class SimDisk:
             self.index[entry.path] = entry
             applied.append(entry)
         return Committed(self.name, key, tuple(applied), tuple(changed), failed)
+
+
+def _is_unmoved(target: Target, targets: tuple[Target, ...], applied: list[Entry]) -> bool:
+    """Whether a target would remove the old name of a file that has not followed a partial host's rename."""
+    old, entries = target.expected, (other.entry for other in targets)
+    if old is None or not is_vacated(target.entry):
+        return False
+    return any(has_followed(new) and new.same_content(old) and new not in applied for new in entries)
 
 
 def look_of(entry: Entry | None) -> tuple[object, ...]:

@@ -7,7 +7,7 @@ import copyreg
 import heapq
 import struct
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from random import Random
 
@@ -164,7 +164,8 @@ class World:
             seen = host.disk.scan(None)
             near = tuple(o for o in seen.observations if any(covers(p, o.path) or covers(o.path, p) for p in paths))
             below = frozenset(one.path for one in near if renamed is not None and covers(renamed, one.path))
-            self.report(host, Observed("www", near, unreadable=seen.unreadable, looked=paths, renamed=below))
+            event = Observed("www", near, unreadable=seen.unreadable, looked=paths, renamed=below)
+            self.report(host, replace(event, new_names=seen.new_names))
 
     def write(self, host: Host, path: bytes, data: bytes) -> None:
         """Write a file, as a user."""
