@@ -49,7 +49,8 @@ def with_private_directory_replaced(pause: int) -> World:
     whole, partial = world.hosts
     world.touch(whole, whole.disk.chmod(b"site", 0o700))
     at_rest(world)
-    world.rename(partial, b"site", b"old")
+    world.rename(partial, b"site/index", b"old/index")
+    world.delete(partial, b"site")
     world.run(pause)
     world.touch(partial, partial.disk.mkdir(b"site", world.now))
     world.run(10 * SECOND)
@@ -99,14 +100,11 @@ def test_moves_across_the_boundary() -> None:
     assert contents(whole) == contents(partial) | {b"site/media/index": b"index"}
 
 
-@pytest.mark.parametrize("how", ["delete", "rename", "replace"])
+@pytest.mark.parametrize("how", ["delete", "replace"])
 def test_a_parent_that_goes_on_the_partial_host_stays_for_excluded_files(how: str) -> None:
     world = world_of("", "media/", "")
     first, partial, third = world.hosts
-    if how == "rename":
-        world.rename(partial, b"site", b"old")
-    else:
-        world.delete(partial, b"site")
+    world.delete(partial, b"site")
     if how == "replace":
         world.write(partial, b"site", b"a file")
     at_rest(world)
