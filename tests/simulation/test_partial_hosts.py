@@ -230,6 +230,17 @@ def test_what_a_partial_host_excludes_is_confined_when_it_opens_the_directory(be
         assert modes == [0o755, 0o644, before, 0o644]
 
 
+@pytest.mark.parametrize("hidden", [b"site/a/media", b"site/a/b/c/key.iso"])
+def test_an_opening_confines_what_is_excluded_at_any_depth(hidden: bytes) -> None:
+    world = world_of("", "/site/a/media *.iso")
+    whole, partial = world.hosts
+    world.touch(whole, whole.disk.write(hidden, b"secret", 5), whole.disk.chmod(b"site", 0o700))
+    at_rest(world)
+    world.touch(partial, partial.disk.chmod(b"site", 0o755))
+    at_rest(world)
+    assert [whole.disk.files[path].mode for path in (b"site", b"site/a", hidden)] == [0o755, 0o755, 0o600]
+
+
 def test_a_file_in_place_of_a_private_directory_shows_no_excluded_file() -> None:
     world = world_of("", "media/")
     whole, partial = world.hosts
