@@ -56,8 +56,8 @@ class OpeningCheck:
     began: int
     is_behind: bool
     """Whether this node may have missed a file and its removal. It needs the tombstone, to pass it on in time."""
-    overtaken: dict[TreePath, set[bytes]]
-    """The digests of the files below the openings that the peer's earlier batches are still to bring."""
+    overtaken: dict[TreePath, list[Entry]]
+    """The files below the openings that the peer's earlier batches are still to bring."""
     due: int = 0
     """When the next request may be sent."""
     deferred: dict[TreePath, Entry] = field(default_factory=dict)
@@ -128,8 +128,8 @@ class OpeningCheck:
         for path, difference in self._differences.items():
             if parent(path) in decided:
                 continue
-            if self._is_outdated(path, mine := plan.view(path), difference):
-                found.update(dict.fromkeys(self._showing(path, mine), path))
+            if outdated := self._outdated(path, plan.view(path), difference):
+                found.update((opening, path) for old in outdated for opening in self._showing(path, old))
                 if self.openings.keys() & ancestors(path) <= found.keys():
                     decided.add(parent(path))
             elif path not in plan.targets:
@@ -144,19 +144,25 @@ class OpeningCheck:
         is_new = (mine is None or mine.deleted) and not entry.deleted
         if difference is None or (is_new and entry.path not in self.overtaken):
             return False
-        return self._is_outdated(entry.path, mine, difference) and bool(self._showing(entry.path, mine))
+        return any(self._showing(entry.path, old) for old in self._outdated(entry.path, mine, difference))
 
-    def _is_outdated(self, path: TreePath, mine: Entry | None, difference: _Difference) -> bool:
-        """Whether the peer has, or may have, removed, replaced or narrowed this node's entry, or one on its way."""
-        theirs = difference.theirs
+    def _outdated(self, path: TreePath, mine: Entry | None, difference: _Difference) -> list[Entry | None]:
+        """A path's versions, here or on their way, that the peer has or may have removed, replaced or narrowed."""
+        theirs, failure = difference.theirs, self.shared.path_failures.failing.get(path)
         if mine is not None and digest_in_pieces(mine) == difference.digest:
-            return False
+            return []
+        if mine is not None and not mine.deleted and failure is not None and failure.in_use:
+            return []
+        found = [mine] if self._is_outdated(mine, theirs) else []
+        if theirs is None or is_news(mine, theirs):
+            coming = (old for old in self.overtaken.get(path, ()) if digest_in_pieces(old) != difference.digest)
+            found += (old for old in coming if theirs is None or takes_away(old, theirs))
+        return found
+
+    def _is_outdated(self, mine: Entry | None, theirs: Entry | None) -> bool:
+        """As `_outdated`, for this node's entry. ``theirs``: None while the peer has not sent its other one."""
         if mine is None or mine.deleted:
-            if self.overtaken.get(path, set()) - {difference.digest} and (theirs is None or is_news(mine, theirs)):
-                return True
             return self.is_behind and (theirs is None or (theirs.deleted and is_news(mine, theirs)))
-        if (failure := self.shared.path_failures.failing.get(mine.path)) is not None and failure.in_use:
-            return False
         if theirs is None or not is_news(mine, theirs):
             return theirs is None
         return takes_away(mine, theirs if self.shared.withholds(mine.path) else _merged(mine, theirs))

@@ -29,7 +29,7 @@ from .obsolete_entries import merge_rule
 from .opening_check import OpeningCheck
 from .partial_peers import hidden_from
 from .pointer_filter import CATCHING_UP, without_early_pointers
-from .probe import Probe, digest_in_pieces
+from .probe import Probe
 
 _RETRY = SECOND
 _REPORT_AFTER = 2 * SECOND
@@ -89,15 +89,15 @@ class OpeningGate(Component):
             self._probe(self._checks[-1], False, now)
         return found
 
-    def _overtaken(self, batch: IncomingBatch, openings: Set[TreePath]) -> dict[TreePath, set[bytes]]:
+    def _overtaken(self, batch: IncomingBatch, openings: Set[TreePath]) -> dict[TreePath, list[Entry]]:
         """See `OpeningCheck.overtaken`."""
-        found = dict[TreePath, set[bytes]]()
+        found = dict[TreePath, list[Entry]]()
         for other in self._batches.values():
             if other.shared is batch.shared and other.key[0] == batch.key[0] and other.number < batch.number:
                 below = {path for path in other.relevant.paths if not openings.isdisjoint(ancestors(path))}
                 for entry in other.relevant.unpacking_at(below).exceptions:
                     if entry.path in below and entry.kind in FILES:
-                        found.setdefault(entry.path, set()).add(digest_in_pieces(entry))
+                        found.setdefault(entry.path, []).append(entry)
         return found
 
     def admit(
