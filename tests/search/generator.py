@@ -103,6 +103,15 @@ _SERVERS = 0.15
 _TRANSFERS = 0.005
 """The share of scenarios in which a small write meets a transfer that lasts far longer than the write may take."""
 _EXCLUDES = ("/d/", "s/", "/d/s/", "f", "/d/f /a", "/e/ g", "/* !/d/", "/d/* !/d/g")
+_PARENT_RENAMES = (
+    *((),) * 3,
+    (("d", "r"),),
+    (("d", "e/r"),),
+    (("d", "r"), ("r", "d")),
+    (("d", "r"), ("r", "q")),
+    (("d/s", "d/r"), ("d", "q")),
+)
+"""What partial hosts rename in a scenario. A random rename is seldom one of a directory above excluded paths."""
 _UDP = 0.12
 """The share of scenarios over UDP, of those that have neither an old release nor a standby interface."""
 
@@ -138,6 +147,11 @@ def make_partial(seed: int) -> Scenario:
         times = {"ms": rng.choice(_OUTAGES_MS), "after_ms": rng.choice(_GAPS_MS)}
         change = Operation("exclude", rng.randrange(1, hosts), other=patterns, n=rng.randrange(2), **times)
         operations.insert(rng.randint(0, len(operations)), change)
+    at, partial_hosts = 0, [number for number, patterns in enumerate(excludes, 1) if patterns]
+    for old, new in rng.choice(_PARENT_RENAMES):
+        at = rng.randint(at, (at + len(operations)) // 2)
+        operations.insert(at, Operation("rename", rng.choice(partial_hosts), old, new, after_ms=rng.choice(_GAPS_MS)))
+        at += 1
     return replace(scenario, hosts=hosts, released=(), operations=tuple(operations), excludes=("", *excludes))
 
 

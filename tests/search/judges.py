@@ -17,7 +17,7 @@ from tests.rig.simulated_segment import Rules
 from .disk import State, View, ancestors, is_copy, is_stashed
 from .kernel import MS, SECOND, START
 from .permissions import is_merge
-from .record import DESTROYED, Act, Change, Record, same_content, same_file
+from .record import DESTROYED, Act, Change, Record, same_content
 
 if TYPE_CHECKING:
     from .host import Host
@@ -186,7 +186,7 @@ class Loss(Judge):
 
     def _removes(self, other: Act, act: Act) -> bool:
         later = not act.follows(other) or other.host != act.host
-        return later and other is not act and same_content(other.before, act.after) and same_file(other.path, act.path)
+        return later and other is not act and same_content(other.before, act.after) and act.is_at(other.path)
 
     def _swept(self, act: Act) -> str | None:
         """0.2.0 removes small copies after their file. The search's files are too large for that."""

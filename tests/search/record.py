@@ -29,6 +29,12 @@ class Act:
     """Whether the inode came from another path, or went to one."""
     in_place: bool = False
     """Whether a user has changed the inode at the path, and not replaced it."""
+    new_names: set[str] = field(default_factory=set)
+    """Where agents have moved the path, because a host that excludes it has renamed a directory above it."""
+
+    def is_at(self, path: str) -> bool:
+        """Whether a path is this act's file, or may be a copy of it."""
+        return same_file(path, self.path) or path in self.new_names
 
     @property
     def bit(self) -> int:
@@ -73,7 +79,7 @@ class Knowledge:
 
     def holds(self, act: Act) -> bool:
         """Whether the content that an act wrote is here: at its path, or as a conflict copy."""
-        return any(same_content(state, act.after) and same_file(path, act.path) for path, state in self.view.items())
+        return any(same_content(state, act.after) and act.is_at(path) for path, state in self.view.items())
 
 
 def same_content(one: State | None, other: State | None) -> bool:

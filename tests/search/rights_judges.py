@@ -124,13 +124,16 @@ class Given(Judge):
         record, disk = self.record, self.record.disks[host.number]
         own = [act for act in self._acts_of(path) if disk.arrived & act.bit and same_content(act.after, after)]
         if not same_content(before, after):
-            if not (own and is_copy(path)):
+            if not (own and (is_copy(path) or path in own[-1].new_names)):
                 return False
             before = own[-1].after
         unknown = [act for act in own if _may_be_unknown(self.world, host, act)]
-        for directory in ancestors(path) if unknown else ():
+        left = {above for act in unknown if act.new_names for above in ancestors(act.path)}
+        for directory in sorted({*ancestors(path), *left}) if unknown else ():
             acts = [act for act in record.by_path[directory] if act.after is not None and act.after.kind == "dir"]
             opened = set().union(*(_entrants(act.after) for act in acts if act.host != host.number))
+            if directory not in ancestors(path):  # a rename has taken the file out of it
+                opened = admitted(before) | {0}
             closed = (act.after for act in acts if disk.arrived & act.bit and opened - _entrants(act.after))
             if any(is_withheld(before, after, one) for one in closed):
                 for act in unknown:
@@ -389,7 +392,7 @@ class Disclosure(Judge):
 
     def _excuse(self, host: Host, path: str, gained: set[int]) -> str | None:
         state = self.record.disks[host.number].view[path]
-        writes = (act for act in self.record.acts if same_content(act.after, state) and same_file(path, act.path))
+        writes = (act for act in self.record.acts if same_content(act.after, state) and act.is_at(path))
         view = self.record.disks[host.number].view
         confined = (one for one in ancestors(path) if any(map(self.record.withheld.get, self.record.by_path[one])))
         excluded = filter(host.excludes, ancestors(path))
