@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from .host import Host
     from .world import World
 
+_JOINING = 5 * SECOND
+
 
 def _files_at(view: View, paths: Iterable[str]) -> list[str]:
     """The regular files and FIFOs at and below some paths."""
@@ -57,11 +59,21 @@ def _by_accident(judge: Judge, path: str, state: State) -> str | None:
     return LINGERS if lingers_for_a_file(judge.record, path, state) else None
 
 
+def _precedes_rejoin(world: World, act: Act) -> bool:
+    """Whether a host has just restarted with other exclusions, and has not joined since."""
+    host = world.hosts[act.host]
+    is_changed = any((op.do, op.host) == ("exclude", act.host) for op in world.scenario.operations)
+    stops = (one for one in world.troubles if one.host is host and one.kind == "down")
+    starts = [one.start for one in stops if one.start <= act.time and one.lasted_until(act.time - _JOINING)]
+    return is_changed and any(not start < (host.joined_at or 0) < act.time for start in starts)
+
+
 def _may_be_unknown(world: World, host: Host, act: Act) -> bool:
     """Whether a host that opens a directory may be unable to know what an act has put below it on this host."""
     above = (world.hosts[one.host] for path in ancestors(act.path) for one in world.record.by_path[path])
     is_excluded = any(one.has_excluded(act.path) for one in (host, *above))
-    return is_excluded or host.joining or host.in_doubt or act in world.record.void
+    is_rejoining = act.host == host.number and _precedes_rejoin(world, act)
+    return is_excluded or is_rejoining or host.joining or host.in_doubt or act in world.record.void
 
 
 def would_hand_over(world: World, host: Host, path: str) -> bool:
@@ -149,7 +161,6 @@ class Access(Judge):
     """
 
     name = "access"
-    _JOINING = 5 * SECOND
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         known = self.record.disks[host.number].arrived & ~sum(act.bit for act in arrived)
@@ -165,16 +176,9 @@ class Access(Judge):
                 if after.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                     doubt = doubt or self.by_release_at(self.world.began, path)
                     doubt = doubt or (self._by_lost_state(after, acts, current) if refused else None)
-                doubt = doubt or (NOT_JOINED if refused and all(map(self._precedes_rejoin, current)) else None)
+                is_rejoining = refused and all(_precedes_rejoin(self.world, act) for act in current)
+                doubt = doubt or (NOT_JOINED if is_rejoining else None)
                 self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
-
-    def _precedes_rejoin(self, act: Act) -> bool:
-        """Whether a host has just restarted with other exclusions, and has not joined since."""
-        host = self.world.hosts[act.host]
-        is_changed = any((op.do, op.host) == ("exclude", act.host) for op in self.world.scenario.operations)
-        stops = (one for one in self.world.troubles if one.host is host and one.kind == "down")
-        starts = [one.start for one in stops if one.start <= act.time and one.lasted_until(act.time - self._JOINING)]
-        return is_changed and any(not start < (host.joined_at or 0) < act.time for start in starts)
 
     def _by_lost_state(self, state: State, acts: list[Act], current: list[Act]) -> str | None:
         """The exemption for former rights that a host had when its user wrote into the directory, without a history."""
