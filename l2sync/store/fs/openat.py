@@ -20,6 +20,8 @@ _RESOLVE_BENEATH = 0x08
 _RESOLVE = _RESOLVE_NO_SYMLINKS | _RESOLVE_BENEATH
 _LONGEST = 4000
 """The kernel takes no path of 4096 bytes or more in one call. Longer ones are opened in steps."""
+_MAX_ATTEMPTS = 3
+"""``openat2`` fails with EAGAIN after a race with a rename, but also for as long as a process holds a lease."""
 
 _SYNC_FILE_RANGE_WRITE = 2
 
@@ -74,21 +76,25 @@ def _how(flags: int, mode: int, crossing: bool) -> object:
 def open_beneath(directory: int, path: bytes, flags: int, mode: int = 0, crossing: bool = False) -> int:
     """Open a path below ``directory`` by ``openat2``, on the same file system unless ``crossing``.
 
-    Raises OSError: ELOOP at a symbolic link, EXDEV at another file system.
+    Raises OSError: ELOOP at a symbolic link, EXDEV at another file system; with O_NONBLOCK, BlockingIOError if a
+    process holds a lease on the file. Without that flag, the call would wait for up to `lease-break-time`.
     """
     while len(path) > _LONGEST:
         cut = path.rfind(b"/", 0, _LONGEST)
         half = open_beneath(directory, path[:cut], os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC, 0, crossing)
         with opened(half) as step:
             return open_beneath(step, path[cut + 1 :], flags, mode, crossing)
-    how = _how(flags, mode, crossing)
-    while True:
-        fd = int(libc.syscall(_OPENAT2, directory, path or b".", how, _HOW_SIZE))
-        if fd >= 0:
-            return fd
+    return _openat2(directory, path or b".", _how(flags, mode, crossing))
+
+
+def _openat2(directory: int, path: bytes, how: object) -> int:
+    attempts = 0
+    while (fd := int(libc.syscall(_OPENAT2, directory, path, how, _HOW_SIZE))) < 0:
         code = ctypes.get_errno()
-        if code not in (errno.EAGAIN, errno.EINTR):
+        attempts += code == errno.EAGAIN
+        if code not in (errno.EAGAIN, errno.EINTR) or attempts == _MAX_ATTEMPTS:
             raise OSError(code, os.strerror(code), os.fsdecode(path))
+    return fd
 
 
 _LOOK = _how(os.O_PATH | os.O_NOFOLLOW, 0, False)
@@ -100,10 +106,7 @@ def stat_beneath(directory: int, child: bytes) -> os.stat_result:
     A user's file system (FUSE) need not answer, and would block the agent (decision 50). Raises OSError: EXDEV if one
     is mounted there.
     """
-    while (fd := int(libc.syscall(_OPENAT2, directory, child, _LOOK, _HOW_SIZE))) < 0:
-        code = ctypes.get_errno()
-        if code not in (errno.EAGAIN, errno.EINTR):
-            raise OSError(code, os.strerror(code), os.fsdecode(child))
+    fd = _openat2(directory, child, _LOOK)
     try:
         return os.fstat(fd)
     finally:
