@@ -20,6 +20,7 @@ from .commit.outdated_files import OutdatedFiles
 from .commit.unclosed_directories import UnclosedDirectories
 from .commit.unplaced_files import UnplacedFiles
 from .commit.waiting_paths import WaitingPaths
+from .fs.fsync import sync_tree
 from .fs.open_directories import Directories
 from .fs.stat import signed_size
 from .fs.timestamp_granularity import flag_if_racy
@@ -257,8 +258,8 @@ class Batches:
 
     def _sync(self, beneath: Beneath, paths: Iterable[TreePath]) -> None:
         """Make all that a commit has changed at these paths durable. Raises OSError."""
-        if self.threads is None or not beneath.plain:
-            beneath.sync()
+        if self.threads is None or not beneath.plain or beneath.has_fuse:
+            sync_tree(beneath, paths)
             return
         self.syncing = set(paths)
         try:

@@ -60,6 +60,6 @@ class Forwarding:
         for job in jobs:
             if job.staged is not None and not has_copy_name(job.path):
                 with FileHandle(job.staged, area) as source:
-                    hidden, _ = transit.receive(source, durable=False)
+                    hidden, _ = transit.receive(source, durable=self._batch.beneath.system(path).is_fuse)
                 job.staged, status = transit.expose(hidden, exchange=True)
                 job.area, job.inode = transit.fd, status.st_ino

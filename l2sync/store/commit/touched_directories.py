@@ -112,8 +112,11 @@ class TouchedDirectories:
 
         Else, after a power failure, the old files would look like a user's change. Raises OSError.
         """
-        one_by_one = not self.needs_full_sync and len(self._times) <= _FEW
-        return one_by_one and sync_directories(self._times, self._directories)
+        if not self.needs_full_sync and len(self._times) <= _FEW:
+            return sync_directories(self._times, self._directories)
+        if self._beneath.has_fuse:  # `sync_tree` would miss those that don't have their names yet
+            sync_directories(self._times, self._directories)
+        return False
 
 
 def _as_wanted(wanted: Entry, row: Row | None, status: os.stat_result) -> bool:

@@ -12,6 +12,7 @@ from typing import TypeAlias
 
 from .descriptor import opened
 from .file_handle import FileHandle, give_like, same_thing
+from .libc import is_fuse
 from .openat import DIRECTORY, Swapped, stat_beneath, sync_file_system
 from .sparse import copy_all
 from .stat import signature, without_ctime
@@ -59,7 +60,7 @@ class Copy:
         self.discard()
         try:
             whole = stat.S_ISDIR(source.status.st_mode)
-            self._copy(source, self._name, self._area, self._name, self._durable and not whole)
+            self._copy(source, self._name, self._area, self._name, self._durable and (not whole or is_fuse(self._area)))
             if self._durable and whole:
                 sync_file_system(self._area)
             return stat_beneath(self._area, self._name)
@@ -99,6 +100,8 @@ class Copy:
                     with FileHandle(child, source.fd) as below:
                         self._copy(below, child, fd, path + b"/" + child, sync)
                 give_like(source, fd, self._lossy)
+                if sync:
+                    os.fsync(fd)
             return
         if (first := self._copied.get(_identity(status))) is not None:
             with FileHandle(first, self._area) as made:

@@ -27,24 +27,50 @@ def make_durable(observations: Iterable[Observation], beneath: Beneath) -> None:
     seen = list(observations)
     if not seen:
         return
-    if len(seen) > FEW or not _one_by_one(seen, beneath):
-        beneath.sync()
+    if len(seen) > FEW or any(_is_on_fuse(one.path, beneath) for one in seen) or not _one_by_one(seen, beneath):
+        sync_tree(beneath, (one.path for one in seen))
+
+
+def sync_tree(beneath: Beneath, changed: Iterable[TreePath]) -> None:
+    """Make the changes at these paths durable, by syncing the tree's file systems. Raises OSError.
+
+    The paths are read only if the tree has FUSE, where each is synced by itself. One that can't be opened any more is
+    skipped, since its owner could otherwise stop the tree.
+    """
+    if beneath.has_fuse:
+        paths = [path for path in changed if _is_on_fuse(path, beneath)]
+        directories = {parent(path) for path in paths}
+        with Directories(beneath) as places:
+            for path in paths:
+                if path not in directories:
+                    _sync(path, places)
+            for path in directories:
+                _sync_directory(path, places)
+    beneath.sync()
 
 
 def sync_directories(paths: Iterable[TreePath], directories: Directories) -> bool:
     """Make the names in some directories durable. Directories that are gone are skipped. Raises OSError.
 
-    Returns False if one can't be opened: then the whole file system must be synced.
+    Returns False if one can't be opened, or is on FUSE: then the whole file system must be synced.
     """
+    is_durable = True
     for path in paths:
         try:
             directory = directories.get(path)
         except OSError as error:
-            if error.errno in NOT_THERE:
-                continue
-            return False
+            is_durable &= error.errno in NOT_THERE
+            continue
         os.fsync(directory)
-    return True
+        is_durable &= not directories.system(path).is_fuse
+    return is_durable
+
+
+def _is_on_fuse(path: TreePath, beneath: Beneath) -> bool:
+    try:
+        return beneath.system(path).is_fuse
+    except OSError:  # it is no part of the tree
+        return False
 
 
 def _one_by_one(seen: list[Observation], beneath: Beneath) -> bool:

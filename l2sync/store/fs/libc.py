@@ -37,5 +37,8 @@ def file_system_type(fd: int) -> int:
 
 
 def is_fuse(fd: int) -> bool:
-    """Whether an open file is on FUSE, where each name of a file may have events and leases of its own."""
-    return file_system_type(fd) == _FUSE_MAGIC
+    """Whether an open file is on FUSE, where each name of a file may have events and leases of its own.
+
+    A file system that doesn't answer statfs(2) counts too: a FUSE server need not.
+    """
+    return file_system_type(fd) in (_FUSE_MAGIC, 0)

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import lru_cache
 
 from .descriptor import opened
-from .libc import checked, libc
+from .libc import checked, is_fuse, libc
 from .statx import refresh_status
 
 _OPENAT2 = 437
@@ -168,6 +168,11 @@ def start_writeback(fd: int) -> None:
     libc.sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), _SYNC_FILE_RANGE_WRITE)
 
 
-def sync_file_system(fd: int) -> None:
-    """Make everything durable that was written to the file system of ``fd``. Raises OSError."""
-    checked(libc.syncfs(fd))
+def sync_file_system(directory: int) -> None:
+    """Make everything durable that was written to the file system of an open directory. Raises OSError.
+
+    On FUSE, only that directory: `syncfs` succeeds there without asking the server. The caller has to fsync all else.
+    """
+    checked(libc.syncfs(directory))
+    if is_fuse(directory):
+        os.fsync(directory)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from l2sync.store.private_area import COPIES, check_private, refusal
 
 from . import selinux
 from .descriptor import Descriptor, opened
-from .libc import file_system_type
+from .libc import file_system_type, is_fuse
 from .mount_table import serving_user
 from .openat import DIRECTORY, open_beneath, sync_file_system
 from .timestamp_granularity import LONGEST_TICK_NS, may_be_coarse, measure_long_tick, tells_every_change
@@ -21,6 +22,7 @@ from .timestamp_range import TimestampRange
 from .xattrs import Xattrs
 
 _IN_PRIVATE = PRIVATE + b"/"
+_BARRIER = b"barrier"
 TMPFS_MAGIC = 0x01021994
 
 
@@ -55,6 +57,11 @@ class System:
     def hides_writes(self) -> bool:
         """Whether a write through a memory mapping may change no time stamp: see `mapped_writes`."""
         return file_system_type(self.fd) in (TMPFS_MAGIC, 0)
+
+    @cached_property
+    def is_fuse(self) -> bool:
+        """Whether this is FUSE, where each file needs an fsync of its own: see `sync_file_system`."""
+        return is_fuse(self.fd)
 
     @cached_property
     def fine_times(self) -> bool:
@@ -152,6 +159,23 @@ class System:
         """Use a new descriptor of the same top directory."""
         self.fd = Descriptor(fd)
 
+    def sync(self) -> None:
+        """As `sync_file_system`. On FUSE, it also commits the journal of the file system beneath. Raises OSError.
+
+        Many servers ignore the fsync of a directory. That of a new file commits all earlier renames and deletions.
+        """
+        sync_file_system(self.fd)
+        if not self.is_fuse:
+            return
+        try:
+            with suppress(FileNotFoundError):
+                os.unlink(_BARRIER, dir_fd=self.private)
+            barrier = open_beneath(self.private, _BARRIER, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        except OSError:
+            return  # a full or read-only file system must still be scanned
+        with opened(barrier):
+            os.fsync(barrier)
+
     def close(self) -> None:
         """Close the file system. Later calls on this object fail with EBADF."""
         self.let_go()
@@ -194,6 +218,11 @@ class Beneath:
     def long_tick(self) -> int:
         """The longest `System.long_tick` of the tree's file systems."""
         return max(system.long_tick for system in self.systems) if self._tops else self.home.long_tick
+
+    @property
+    def has_fuse(self) -> bool:
+        """Whether any of the tree's file systems is FUSE."""
+        return any(system.is_fuse for system in self.systems) if self._tops else self.home.is_fuse
 
     def subscribe(self, renew: Callable[[], None]) -> None:
         """Have ``renew`` called during long scans, to read the mounts again. It replaces an earlier subscriber."""
@@ -269,9 +298,9 @@ class Beneath:
         return system.open(rest, flags, mode)
 
     def sync(self) -> None:
-        """Make everything durable that was written to the tree's file systems. Raises OSError."""
+        """Sync the tree's file systems. That misses files on FUSE: see `fsync.sync_tree`. Raises OSError."""
         for system in self.systems:
-            sync_file_system(system.fd)
+            system.sync()
 
     def close(self) -> None:
         """Close the root. Later calls on this object fail with EBADF."""

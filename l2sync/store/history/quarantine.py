@@ -20,7 +20,6 @@ from l2sync.store.fs.openat import (
     CrossDevice,
     open_beneath,
     rename_beneath,
-    sync_file_system,
 )
 from l2sync.store.fs.transit import OtherProject, Transit, is_transit, join_project, remove_own, remove_transit
 from l2sync.store.fs.tree_root import Beneath, System
@@ -78,13 +77,15 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
                 _move_unused(child, holder, new)
                 with suppress(OSError):  # a scan would take a new time for a user's change of the directory
                     set_time(above, before.st_mtime_ns)
+                for changed in (new, holder) if beneath.is_fuse else ():
+                    os.fsync(changed)
         except OSError as error:
             if error.errno in NOT_THERE:
                 continue
             if pausing(error, beneath.private):
                 raise
             left[path] = error.strerror or str(error)
-    sync_file_system(beneath.fd)
+    beneath.sync()
     return place, left
 
 

@@ -45,7 +45,7 @@ from l2sync.store.fs.fsync import sync_directories
 from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.marks import holds_stray
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, Swapped, rename_beneath, sync_file_system
+from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, Swapped, rename_beneath
 from l2sync.store.fs.stat import (
     kind_of,
     signature,
@@ -583,14 +583,15 @@ class Keeping:
     def sync(self) -> None:
         """Make the kept files durable, except those that are kept for some minutes only. Raises OSError."""
         if not self.sync_each():
-            sync_file_system(self._beneath.fd)
+            self._beneath.home.sync()
 
     def sync_each(self) -> bool:
         """As `sync`, if they are few. Returns False if the whole file system has to be synced instead."""
         if self._versions.brief:
             self._touched.clear()
             self._new_records.clear()
-        many = len(self._touched - {_RECORD_AREA}) > _FEW or len(self._new_records) > _FEW
+        count = max(len(self._touched - {_RECORD_AREA}), len(self._new_records))
+        many = count > _FEW and not self._beneath.home.is_fuse
         for child in () if many else self._new_records:
             with (
                 contextlib.suppress(FileNotFoundError),

@@ -9,6 +9,7 @@ from collections.abc import Collection
 
 from l2sync.modtree import Entry, TreePath, may_follow, name, parent
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.fsync import sync_tree
 from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
@@ -101,7 +102,7 @@ def adopt(
         finishing.restore_times(adopted, touched)
     _leave_unlinked(index, adopted)
     if adopted:
-        beneath.sync()  # before the index records them: the interrupted commit may not have synced them
+        sync_tree(beneath, adopted)  # before the index records them: the interrupted commit may not have synced them
         if tick := beneath.long_tick:
             adopted = {path: (entry, flag_if_racy(sig, started, tick)) for path, (entry, sig) in adopted.items()}
         index.put(list(adopted.values()))

@@ -11,6 +11,7 @@ from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 from l2sync.native import Buffer, write_files
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.libc import is_fuse
 from l2sync.store.fs.openat import sync_file_system
 
 from .io_threads import IoThreads
@@ -128,9 +129,11 @@ def _sync(files: Sequence[tuple[int, bytes]], after: Sequence[Future[Any]]) -> N
     if after:
         wait(after)
     if len(files) > FEW:
-        for area in {area for area, _ in files}:
+        areas = {area for area, _ in files}
+        on_fuse = set(filter(is_fuse, areas))
+        for area in areas - on_fuse:
             sync_file_system(area)
-        return
+        files = [file for file in files if file[0] in on_fuse] if on_fuse else ()
     for area, name in files:
         with (
             contextlib.suppress(FileNotFoundError),

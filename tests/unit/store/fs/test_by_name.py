@@ -72,6 +72,7 @@ NAMES_IN = {
     "marker": {"rename", "mkdir", "unlink", "rename_beneath"},  # that directory itself is put back, and judged before
     "reclaim": {"mkdir", "rename_beneath"},  # after it is seized
     "root_guard": {"unlink"},
+    "tree_root": {"unlink"},
     # The state directory, outside of all trees.
     "database": {"mkdir"},
     "preview_scan": {"copyfile"},  # of the index, into a directory of its own
