@@ -7,6 +7,7 @@ import errno
 import time
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import replace
+from itertools import chain
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, link_targets
@@ -15,7 +16,7 @@ from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
 from l2sync.modtree.packed_observations import Seen, as_observation
 from l2sync.modtree.paths import parents
-from l2sync.store.fs.fsync import FEW, make_durable
+from l2sync.store.fs.fsync import FEW, make_durable, sync_tree
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signed_inode
 from l2sync.store.fs.timestamp_granularity import flag_if_racy
@@ -387,7 +388,7 @@ class ScanSession:
                 clear_transit(beneath, path, directories.holder(path))
         place_copies(beneath, found.signatures)
         if files := packed_files(found):
-            beneath.sync()
+            sync_tree(beneath, chain(files, (seen.path for seen in fresh)))
         else:
             make_durable(fresh, beneath)
         new_names = self._renamed.scanned(beneath, found, self.seen) if self._ignore.exclude else {}
