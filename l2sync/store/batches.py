@@ -35,6 +35,7 @@ from .recovery.interrupted_commits import InterruptedCommits
 from .root.mounts import clean
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
+from .samba_acls import acl_refusals
 from .scan.scan_session import ScanSession
 from .staging.deferred_free import LARGE, DeferredFree
 from .staging.free_space import Reservations
@@ -113,7 +114,7 @@ class Batches:
         entries = PackedEntries.of(entries)
         self._end(key, keep=False)
         batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve, self.threads)
-        refused = self._trust.refused(entries, beneath)
+        refused = self._refused(entries, beneath)
         self._note_failed(key, entries, refused)
         entries = entries.without(refused)
         batch.journaled = self._index.journal.write(batch.label, entries)
@@ -167,7 +168,7 @@ class Batches:
             self._check_room(staged)
         # Before the journal is written, because recovery would adopt what the journal names (decision 61).
         entries = targets.entries()
-        refused = self._trust.refused(entries, beneath)
+        refused = self._refused(entries, beneath)
         if key[1] == 0 and staged is None:  # a restore gives the root back what it had on this host
             refused.pop(ROOT, None)
         self._note_unapplied(key, entries, refused)
@@ -255,6 +256,9 @@ class Batches:
         self._reusable_staging.committed(beneath, records.entries)
         self._versions.thin(beneath, time.time_ns())
         return result
+
+    def _refused(self, entries: PackedEntries, beneath: Beneath) -> dict[TreePath, str]:
+        return self._trust.refused(entries, beneath) | acl_refusals(entries, self._index, beneath)
 
     def _sync(self, beneath: Beneath, paths: Iterable[TreePath]) -> None:
         """Make all that a commit has changed at these paths durable. Raises OSError."""

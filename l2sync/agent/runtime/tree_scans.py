@@ -138,7 +138,8 @@ class TreeScans:
             self._jobs.log.info(
                 "attributes_carried",
                 namespaces=", ".join(self._carried),
-                reason="the file system or the agent's rights don't allow them here; other nodes still get them",
+                reason="the file system or the agent's rights don't allow that. Those of other hosts are passed on, "
+                "and those set here are not sent. Samba's ACLs are sent, and a received one needs privileged.conf",
             )
         for warning in self._store.warnings:
             if warning not in self._warnings:

@@ -36,6 +36,7 @@ from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index, Row, compare_with_rows, has_packed_rows
 from l2sync.store.index.index_rows import SignedEntries
+from l2sync.store.samba_acls import acl_refusal
 from l2sync.store.scan.reported_paths import ReportedPaths
 from l2sync.store.scan.scan_session import ScanSession
 from l2sync.store.staging.checked_directories import indexed_access
@@ -285,6 +286,8 @@ class Applier:
                     rewritten.append(job)
                 else:  # if the user has changed the file, its signature still shows it
                     self._records.append((entry, row.signature))
+            elif before is not None and not entry.deleted and (reason := acl_refusal(before, self._beneath)):
+                self._result.failed[entry.path] = reason
             else:
                 self._jobs[entry.path] = job
         if rewritten:

@@ -27,7 +27,7 @@ from .descriptor import opened
 from .libc import suppress_errno
 from .openat import DIRECTORY, CrossDevice, Swapped, open_beneath
 from .stat import owner_of
-from .xattrs import CAPABILITY, SELINUX, Attributes, Xattrs
+from .xattrs import CAPABILITY, SAMBA_ACLS, SELINUX, Attributes, Xattrs, lacks_capability
 
 _Fd = TypeVar("_Fd", bound=int)
 _HOLD = os.O_PATH | os.O_NOFOLLOW
@@ -158,11 +158,13 @@ def give_like(source: FileHandle, file: int | bytes, lossy: bool) -> None:
     attributes = []
     with suppress_errno(errno.ENOTSUP):
         attributes = os.listxattr(source.path)
-    for attribute in attributes:
+    for attribute in map(os.fsencode, attributes):
         try:
             os.setxattr(file, attribute, os.getxattr(source.path, attribute))
-        except OSError:
-            if not lossy and os.fsencode(attribute) != SELINUX:  # the policy has labelled the new file
+        except OSError as error:
+            if error.errno == errno.EPERM and attribute in SAMBA_ACLS:  # a restore would bring the file back open
+                raise OSError(errno.EPERM, lacks_capability(attribute)) from error
+            if not lossy and attribute != SELINUX:  # the policy has labelled the new file
                 raise
     if not stat.S_ISLNK(status.st_mode):
         os.chmod(file, stat.S_IMODE(status.st_mode))

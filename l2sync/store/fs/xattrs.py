@@ -20,6 +20,9 @@ T = TypeVar("T", bound=Observation)
 
 CAPABILITY = b"security.capability"
 SELINUX = b"security.selinux"
+_NT_ACL = b"security.NTACL"
+SAMBA_ACLS = frozenset({_NT_ACL, b"security.nfs4acl_ndr", b"security.nfs4acl_xdr"})
+"""Where Samba stores ACLs: see vfs_acl_xattr(8) and vfs_nfs4acl_xattr(8). Anybody can read them."""
 _NAMESPACES = (b"user.", b"trusted.", b"security.")
 _LABELS = (SELINUX, b"security.SMACK64", b"security.ima", b"security.evm", b"security.apparmor")
 """Attributes that a security module may manage.
@@ -39,13 +42,17 @@ class Xattrs:
     """The extended attributes that one file system can store, as tested in this process.
 
     The others are carried: they stay in the index as they came, are neither set nor missed here, and are passed on with
-    every version that is made here (decision 10).
+    every version that is made here (decision 10). `SAMBA_ACLS` are carried only where no file can have them.
     """
 
-    def __init__(self, namespaces: frozenset[bytes], others: frozenset[bytes]) -> None:
+    def __init__(
+        self, namespaces: frozenset[bytes], others: frozenset[bytes], read_only: frozenset[bytes] = frozenset()
+    ) -> None:
         self._namespaces = namespaces
         self._others = others
         """Attributes that can't be stored, although their namespace can."""
+        self.read_only = read_only
+        """Attributes that files here can have, and that the agent may read, but not set."""
 
     @classmethod
     def probe(cls, directory: int, selinux: bool = False) -> Xattrs:
@@ -61,7 +68,8 @@ class Xattrs:
         others = {SELINUX} if selinux else set()
         if b"security." in namespaces:
             others |= {one for one in _LABELS if one not in others and not _keeps(directory, one, b"l2sync")}
-        return cls(frozenset(namespaces), frozenset(others))
+        is_denied = b"security." not in namespaces and _is_supported(directory, _NT_ACL)
+        return cls(frozenset(namespaces), frozenset(others), SAMBA_ACLS if is_denied else frozenset())
 
     @classmethod
     def all_kept(cls) -> Xattrs:
@@ -79,8 +87,17 @@ class Xattrs:
             return attribute in self._namespaces
         if attribute == CONTENT_NAME:
             return False
+        if attribute in self.read_only:
+            return True
         space = attribute[: attribute.find(b".") + 1]
         return space in self._namespaces and not any(attribute.startswith(other) for other in self._others)
+
+    def refusal(self, attributes: Attributes) -> str | None:
+        """Why a file with these attributes can't be made here, with the remedy; None if it can."""
+        for attribute, _ in attributes if self.read_only else ():
+            if attribute in self.read_only:
+                return lacks_capability(attribute)
+        return None
 
     def kept(self, attributes: Attributes) -> Attributes:
         """Those of the attributes that can be stored here."""
@@ -97,14 +114,17 @@ class Xattrs:
         """Add the carried attributes of ``before`` to an observation of the same path.
 
         Not all stay if the content or the owner has changed. A capability is only valid for the content that it was
-        given to, as in the kernel. An access list stays as long as the owner does (decision 71).
+        given to, as in the kernel. An access list stays as long as the owner does (decision 71). Samba's always stays
+        if the agent could not have set it, since the file may never have had it here.
         """
-        lacking = [one for one in before.attributes if not self.keeps(one[0])]
+        unset = self.read_only.difference(dict(seen.xattrs)) if before.xattrs else ()
+        lacking = [one for one in before.attributes if one[0] in unset or not self.keeps(one[0])]
         if not lacking:
             return seen
         same = (seen.kind, seen.uid, seen.gid) == (before.kind, before.uid, before.gid)
         whole = same and (seen.size, seen.chunks, seen.target) == (before.size, before.chunks, before.target)
-        stay = [one for one in lacking if one[0].startswith(b"user.") or (same if one[0] in ACLS else whole)]
+        stays = dict.fromkeys(ACLS, same) | dict.fromkeys(SAMBA_ACLS, seen.kind is before.kind)
+        stay = [one for one in lacking if one[0].startswith(b"user.") or stays.get(one[0], whole)]
         mode = before.mode if same and self.shown(before).mode == seen.mode else seen.mode
         return msgspec.structs.replace(seen, mode=mode, xattrs=tuple(sorted([*seen.xattrs, *stay])))
 
@@ -135,7 +155,7 @@ class Xattrs:
 
         ``file`` is a descriptor, or the path ``/proc/self/fd/N`` of one that was opened with O_PATH; never a name.
         """
-        if not self._namespaces:
+        if not self._namespaces and not self.read_only:
             return ()
         try:
             names = os.listxattr(file)
@@ -176,6 +196,8 @@ class Xattrs:
         wanted, there = dict(self.kept(entry.xattrs)), dict(shown)
         if there == wanted:
             return False
+        if (reason := self.refusal(tuple(there.items() ^ wanted.items()))) is not None:
+            raise OSError(errno.EPERM, reason)
         try:
             for attribute in there.keys() - wanted.keys():
                 os.removexattr(file, attribute)
@@ -187,6 +209,12 @@ class Xattrs:
                 raise OSError(errno.E2BIG, "this file system has no room for its extended attributes") from error
             raise OSError(error.errno, f"its extended attributes cannot be set: {error.strerror}") from error
         return True
+
+
+def lacks_capability(attribute: bytes) -> str:
+    """The reason and the remedy, if one of `SAMBA_ACLS` can't be set."""
+    remedy = "give the agent that capability by the drop-in privileged.conf"
+    return f"Samba's ACL ({attribute.decode()}) can't be set without CAP_SYS_ADMIN; {remedy}"
 
 
 def _beyond_mode(attributes: Attributes) -> dict[bytes, object]:
@@ -206,6 +234,17 @@ def remove_default_acl(directory: int) -> None:
     """Remove the default access list that an open directory of the agent's has inherited, if any. Raises OSError."""
     with suppress_errno(errno.ENODATA, *_NEITHER):
         os.removexattr(directory, DEFAULT_ACL)
+
+
+def _is_supported(directory: int, attribute: bytes) -> bool:
+    """Whether a file system has such attributes. Unlike setting one, reading it takes no capability."""
+    try:
+        os.getxattr(directory, attribute)
+    except OSError as error:
+        if error.errno not in (*_NEITHER, errno.EINVAL, errno.ENODATA):
+            raise
+        return error.errno == errno.ENODATA
+    return True
 
 
 def _keeps(directory: int, attribute: bytes, value: bytes) -> bool:
