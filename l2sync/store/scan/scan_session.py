@@ -29,6 +29,7 @@ from l2sync.store.index.index import Index, Row
 from l2sync.store.index.index_rows import SignedEntries
 from l2sync.store.root.mounts import Mounts
 from l2sync.store.root.root_guard import RootGuard
+from l2sync.store.samba_acls import recheck_samba_acls
 
 from . import rewrite_limit
 from .conclusions import PASSING
@@ -116,6 +117,7 @@ class ScanSession:
             self._ignore.refresh(beneath)
             self.unreadable = {}
             recheck_old_links(beneath, self._index)
+            recheck_samba_acls(beneath, self._index)
             self._look = IncrementalScan(beneath, self._index, self._ignore, self._options(request), None)
             return self._next_part(beneath, request, self._look)
         if request.continues and self._look is not None:
@@ -140,6 +142,7 @@ class ScanSession:
             return self._completed(beneath, request, paths, found, None)
         scanner = Scanner(beneath, self._index, self._ignore, self._options(request))
         recheck_old_links(beneath, self._index)
+        recheck_samba_acls(beneath, self._index)
         found = scanner.whole()
         self._update_carried(beneath)
         self.unreadable = found.unreadable
