@@ -41,6 +41,7 @@ from .host.key_steps import load_steps
 from .host.local_socket import UNKNOWN_GROUP, open_to_group
 from .host.machine_identity import claim_state
 from .host.malloc_tuning import give_back, tame_allocator, tame_collector
+from .host.passed_socket import claim_passed_sockets
 from .host.startup import RETRY_S, start_when_possible
 from .host.systemd import Notifier
 from .log.logging import set_up_logs, warn_of_unlisted
@@ -77,6 +78,7 @@ def run_agent(file: Path) -> None:
 
     Raises ConfigError if the configuration can't be used. Any other error is logged, and raises SystemExit(1).
     """
+    claim_passed_sockets()
     config, keys, state_lock = start_when_possible(partial(_prepare, file), partial(_refuse_requests, file))
     _warn_of_ambiguities(config)
     tame_allocator()

@@ -13,7 +13,7 @@ APPLY_COMMAND = "l2sync service enable agent"
 
 def passed_udp_socket(port: int) -> socket.socket | None:
     """A duplicate of the passed socket, for the caller to close; None unless one is bound to this UDP port."""
-    for passed in _passed_sockets():
+    for passed in claim_passed_sockets():
         is_udp = passed.family in (socket.AF_INET, socket.AF_INET6) and passed.type == socket.SOCK_DGRAM
         if is_udp and passed.getsockname()[1] == port:
             return passed.dup()
@@ -21,9 +21,13 @@ def passed_udp_socket(port: int) -> socket.socket | None:
 
 
 @functools.cache
-def _passed_sockets() -> list[socket.socket]:
-    """The cache keeps them open for later sessions."""
+def claim_passed_sockets() -> list[socket.socket]:
+    """Make the passed sockets this process's alone; call it early. The cache keeps them open for later sessions.
+
+    systemd sets SO_REUSEADDR. With that, any local user can bind the same UDP port, and gets its datagrams.
+    """
     sockets = activated_sockets()
     for passed in sockets:
         passed.set_inheritable(False)
+        passed.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
     return sockets
