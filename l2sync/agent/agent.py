@@ -42,6 +42,7 @@ from .host.local_socket import UNKNOWN_GROUP, open_to_group
 from .host.machine_identity import claim_state
 from .host.malloc_tuning import give_back, tame_allocator, tame_collector
 from .host.passed_socket import claim_passed_sockets
+from .host.receive_buffer import receive_buffer_fault
 from .host.startup import RETRY_S, start_when_possible
 from .host.systemd import Notifier
 from .log.logging import set_up_logs, warn_of_unlisted
@@ -81,6 +82,8 @@ def run_agent(file: Path) -> None:
     claim_passed_sockets()
     config, keys, state_lock = start_when_possible(partial(_prepare, file), partial(_refuse_requests, file))
     _warn_of_ambiguities(config)
+    if (fault := receive_buffer_fault()) is not None:
+        structlog.get_logger().warning("small_receive_buffer", reason=fault.reason, remedy=fault.remedy)
     tame_allocator()
     agent = Agent(file, config, keys)
     tame_collector()

@@ -137,6 +137,7 @@ _SAYINGS = {
     "not_watched": "{tree}: changes cannot be watched: {reason}; {remedy}",
     "mounted_file": "{tree}: {reason}",
     "no_leases": "{tree}: {reason}; {remedy}",
+    "small_receive_buffer": "{reason}; {remedy}",
     "no_fanotify": "fanotify cannot be used: {reason}; {remedy}",
     "private_directory_restored": "{tree}: {reason}",
     "attributes_carried": "{tree}: {namespaces} attributes are not set on this host: {reason}",

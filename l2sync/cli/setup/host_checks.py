@@ -23,6 +23,7 @@ from l2sync.agent.host.key_steps import load_steps
 from l2sync.agent.host.machine_identity import machine_fault
 from l2sync.agent.host.mount_support import hidden_mounts
 from l2sync.agent.host.node_ids import bans_at_start
+from l2sync.agent.host.receive_buffer import receive_buffer_fault
 from l2sync.agent.stored_formats import format_faults
 from l2sync.link.ethernet.interfaces import (
     OVS_DATAPATH,
@@ -47,7 +48,6 @@ _CAPABILITIES = {
     "CAP_DAC_OVERRIDE": (1, True, "files of other users cannot be read and written"),
     "CAP_FOWNER": (3, True, "modes and times of other users' files cannot be set"),
     "CAP_FSETID": (4, False, "set-group-id bits are lost"),
-    "CAP_NET_ADMIN": (12, False, "the receive buffer stays small, so frames are lost and sent again"),
     "CAP_NET_RAW": (13, True, "frames cannot be sent or received"),
 }
 """For each capability: its bit (linux/capability.h), whether the agent needs it, and what fails without it."""
@@ -70,6 +70,7 @@ def host_faults(config: Config) -> list[Fault]:
     found += [*format_faults(config)] or _state_faults(config)
     found += ambiguities(config)
     found += _watch_faults()
+    found += filter(None, [receive_buffer_fault()])
     found += _data_path_faults()
     found += unit_faults(config)
     found += lease_faults()
