@@ -25,7 +25,8 @@ enum {
     MAX_SYMBOLS = 256,
 };
 
-enum { DIGEST_SIZE = 32, CHUNK_RECORD_SIZE = 36, MAX_SMALL_FILE = 128 << 10, SECOND = 1000000000 };
+enum { DIGEST_SIZE = 32, CHUNK_RECORD_SIZE = 36, MAX_SMALL_FILE = 128 << 10 };
+#define SECOND INT64_C(1000000000) /* in ns; so wide that no product with a 32-bit time_t overflows */
 #define MAX_SECONDS (INT64_MAX / SECOND) /* earlier times fit 64 bits of ns */
 
 void blake3(const void *input, size_t size, uint8_t digest[DIGEST_SIZE]);

@@ -123,7 +123,8 @@ static int set_attributes(int fd, struct item *file) {
         return 0;
     if (mode != wanted && fchmod(fd, wanted)) return 0;
     struct timespec time = {file->mtime_ns / SECOND, file->mtime_ns % SECOND};
-    return !futimens(fd, (struct timespec[]){time, time});
+    return time.tv_sec == file->mtime_ns / SECOND && /* a 32-bit time_t ends in 2038 */
+           !futimens(fd, (struct timespec[]){time, time});
 }
 
 static int write_file(const struct call *call, struct item *file) {
