@@ -1,3 +1,4 @@
+# Values go through the module shell, quoted: the module command would expand $NAME in them, even within quotes.
 - name: List the trees that this host has, or will be invited to
   ansible.builtin.command: l2sync tree list --json
   delegate_to: "{{ _l2sync_inviter if _l2sync_is_new | bool else inventory_hostname }}"
@@ -19,11 +20,15 @@
   when: _l2sync_is_new | bool
 
 - name: Create the first host's trees
-  ansible.builtin.command:
-    argv: [install, --directory, --, "{{ item }}"]
-    creates: "{{ item | regex_replace('([*?[])', '[\\1]') }}"  # a pattern
+  ansible.builtin.shell: |
+    tree={{ _l2sync_home }}{{ item[_l2sync_home | length:] | quote }}
+    if [ -e "$tree" ]; then echo "nothing changed: $tree"; else install --directory -- "$tree"; fi
+  vars:
+    _l2sync_home: "{{ item | regex_findall('^~[-\\w.]*(?:/|$)') | join }}"  # unquoted, since l2sync expands it too
   loop: "{{ l2sync_trees.values() | list }}"
   when: _l2sync_is_new | bool and _l2sync_is_inviter | bool
+  register: _l2sync_result
+  changed_when: _l2sync_result.stdout is not search(_l2sync_unchanged)
 
 - name: Get an invitation
   when: not _l2sync_is_inviter | bool
@@ -47,7 +52,7 @@
 
 # Before the start, since settings such as direction and exclude govern the first merge.
 - name: Apply the settings
-  ansible.builtin.command: >-
+  ansible.builtin.shell: >-
     l2sync config set -- {{ item | quote }}
     {{ (l2sync_settings[item] if l2sync_settings[item] is string else l2sync_settings[item] | to_json) | quote }}
   loop: "{{ l2sync_settings | list }}"
@@ -67,7 +72,7 @@
   changed_when: _l2sync_result.stdout is not search(_l2sync_unchanged)
 
 - name: Enable workloads
-  ansible.builtin.command: l2sync service enable workloads --engine {{ l2sync_engines | map('quote') | join(' --engine ') }}
+  ansible.builtin.shell: l2sync service enable workloads --engine {{ l2sync_engines | map('quote') | join(' --engine ') }}
   when: l2sync_engines | length > 0
   register: _l2sync_result
   changed_when: _l2sync_result.stdout is not search(_l2sync_unchanged)

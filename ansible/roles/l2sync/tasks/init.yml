@@ -1,7 +1,7 @@
 - name: Run l2sync init, and show only its errors
   block:
     - name: Run l2sync init
-      ansible.builtin.command:
+      ansible.builtin.shell:
         cmd: >-
           l2sync init --cluster {{ l2sync_cluster | quote }}
           {% for name in l2sync_trees if name in _l2sync_init_trees %}

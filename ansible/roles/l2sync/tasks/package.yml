@@ -4,20 +4,22 @@
     dest: "{{ _l2sync_package_file }}"
     mode: "0644"
 
-# Not the module apt, which needs python3-apt and a package source even if all dependencies are there.
-- name: Install the package, on one host at a time
+- name: Compare its version with the installed one
   ansible.builtin.shell: |
     set -e
-    file={{ _l2sync_package_file }}
-    found=$(dpkg-query --show --showformat='${db:Status-Status} ${Version}' l2sync || true)
-    if [ "$found" = "installed $(dpkg-deb --field $file Version)" ]; then
-        echo "nothing changed: $found"
-    else
-        install="apt-get install --yes --option DPkg::Lock::Timeout=120 $file"
-        $install || { apt-get update && $install; }
-    fi
-  environment:
-    DEBIAN_FRONTEND: noninteractive
-  throttle: 1  # an upgrade restarts the agent, and the quorum needs its majority
-  register: _l2sync_result
-  changed_when: _l2sync_result.stdout is not search(_l2sync_unchanged)
+    wanted=$(dpkg-deb --field {{ _l2sync_package_file | quote }} Version)
+    case $(dpkg-query --show --showformat='${db:Status-Status} ${Version}' l2sync || true) in
+        "installed $wanted") echo current ;;
+        "" | not-installed* | config-files*) echo missing ;;
+        *) echo outdated ;;
+    esac
+  register: _l2sync_version
+  changed_when: false
+
+# A task for each host. With throttle, the others would still be upgraded after one has failed.
+- name: Install the package, on one host at a time
+  ansible.builtin.include_tasks: install.yml
+  loop: "{{ ansible_play_batch }}"
+  loop_control:
+    loop_var: _l2sync_turn
+  when: not ansible_check_mode and _l2sync_versions | unique != ['current']

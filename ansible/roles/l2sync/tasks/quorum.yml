@@ -15,8 +15,7 @@
   failed_when: _l2sync_roles.rc not in [0, 1, 3]  # a member, none, a member without a majority
 
 - name: Start the quorum, and add the members
-  ansible.builtin.command:
-    argv: "{{ ['l2sync', 'quorum'] + item }}"
+  ansible.builtin.shell: l2sync quorum {{ item | map('quote') | join(' ') }}
   loop:
     - [start]
     - "{{ ['add', '--'] + _l2sync_names }}"

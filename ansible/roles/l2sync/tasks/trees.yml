@@ -1,5 +1,5 @@
 - name: Add further trees
-  ansible.builtin.command: >-
+  ansible.builtin.shell: >-
     l2sync tree add --yes
     {% for key, value in l2sync_settings.items() if key.rpartition('.')[0] == 'tree.' + item %}
     --set {{ key.rpartition('.')[2] | quote }}={{ (value if value is string else value | to_json) | quote }}
