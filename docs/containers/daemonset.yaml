@@ -35,6 +35,8 @@ kind: DaemonSet
 metadata:
   name: l2sync
 spec:
+  # An upgrade goes on to the next node when this one's agent has answered for a minute.
+  minReadySeconds: 60
   selector:
     matchLabels: {app: l2sync}
   template:
@@ -54,6 +56,11 @@ spec:
           imagePullPolicy: IfNotPresent
           ports:
             - {containerPort: 5560, protocol: UDP}
+          readinessProbe:
+            exec: {command: [l2sync, status]}
+            periodSeconds: 20
+            timeoutSeconds: 10
+            failureThreshold: 2
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
