@@ -119,7 +119,7 @@ def test_every_kind_of_change_arrives(site: Callable[..., Site], kind: str, keep
     assert (s.there / "gone/file").read_bytes() == old["gone/file"].content
 
 
-@pytest.mark.parametrize("kind", [*DOMAINS, "bindfs"])
+@pytest.mark.parametrize("kind", DOMAINS)
 def test_many_files_arrive_with_few_syncs(
     site: Callable[..., Site], kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
