@@ -212,9 +212,10 @@ class BatchSender:
             if budget <= 0:
                 break
             if generation.repair_at is not None and generation.repair_at <= now:
-                count = max(generation.lacks.values(), default=0)
-                generation.lacks.clear()
-                generation.repair_at = None
+                # No more than the budget: a whole generation at once would overflow the queue of a slow link again.
+                count = min(max(generation.lacks.values(), default=0), -(-budget // generation.symbol_size))
+                generation.lacks = {peer: lack - count for peer, lack in generation.lacks.items() if lack > count}
+                generation.repair_at = generation.repair_at if generation.lacks else None
                 if count:
                     budget -= self._emit(generation, count, spans, first_serial)
         while new_data and budget > 0:
@@ -291,7 +292,9 @@ class BatchSender:
                 continue
             lack = min(lacks.get(generation.number, 0), generation.k)
             if lack:
-                generation.lacks[peer] = lack
+                # Once all symbols are used, most repeats are no news. One in each round trip could take seconds.
+                repeats = generation.next_symbol >= MOST_SYMBOLS
+                generation.lacks[peer] = max(lack, generation.k // 8) if repeats else lack
                 if generation.repair_at is None:
                     generation.repair_at = now + _GATHER
             else:

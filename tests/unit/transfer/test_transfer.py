@@ -564,3 +564,20 @@ def test_a_lowered_limit_holds_when_a_slow_port_stops_to_count() -> None:
     segment.pacer.limit(2_000_000)
     rates = [segment.run(0.025) and segment.pacer.rate for _ in range(120)]
     assert segment.pacer.laggards() == {2} and max(rates) <= 2_000_000
+
+
+def test_a_repair_keeps_to_the_budget() -> None:
+    table, data = batch(Random(1).randbytes(100 * ROOM))
+    origin = BatchSender(1, table, ROOM)
+    origin.want(0, [(0, 1)], SECOND)
+    for index in origin.needed(1 << 30):
+        origin.supply(index, data[index])
+    sent = len(origin.next_frames(SECOND, 1 << 30, 0))
+    origin.repair(0, Repair(1, sent, 20, ((0, 25),)), SECOND)
+    assert [len(origin.next_frames(SECOND + 10 * MS, 9 * ROOM + 1, sent)) for _ in range(4)] == [10, 10, 5, 0]
+
+
+def test_a_generation_that_has_used_all_its_symbols_is_complete_within_a_few_reports() -> None:
+    channel = Channel(*batch(Random(1).randbytes(190 * ROOM)), 1)
+    assert channel.run(lambda number, serial: 110 <= serial < 177)
+    assert channel.serial > 256 and channel.now < SECOND + 400 * MS
