@@ -103,7 +103,7 @@ class Chain(Message):
 
 
 BULK_ONLY = 0x8000
-"""A flag in `Chain.next`: only frames to `ALONG_CHAIN` are passed on. It is sent over UDP only."""
+"""A flag in `Chain.next`: only frames to `ALONG_CHAIN` are passed on. Agents before 0.3.0 don't know it."""
 MOST_PARTS = 64
 
 

@@ -7,7 +7,8 @@ from collections.abc import Callable, Sequence
 import structlog
 import trio
 
-from l2sync.frames import FRAME_KINDS, Kind
+from l2sync.frames import FRAME_KINDS, Kind, parse_data_header
+from l2sync.frames.header import ALONG_CHAIN
 from l2sync.link import LinkDown, Received, ReceivedRun, frame_count
 from l2sync.node import Node
 
@@ -55,6 +56,10 @@ _OVERTAKE_PINGS = OF_A_CHANGE - {bytes([Kind.UPDTREE])}
 def _kind(received: ReceivedRun) -> bytes:
     item = received[0]
     return item[3:4] if isinstance(item, bytes) else bytes(item.buffer[3:4])
+
+
+def _is_chained(received: ReceivedRun) -> bool:
+    return (header := parse_data_header(received[0])) is not None and header.dst == ALONG_CHAIN
 
 
 class _ReceivePacing:
@@ -143,7 +148,7 @@ class FrameReader:
             self._hand_over(batch, now)
             handed_over()
             pause = flow.pause(batch, now - before, self._node.expected_bytes) if frame_count(batch) < _BATCH else None
-            if pause is not None and self._node.cluster.cluster_state.underlay.is_routed:
+            if pause is not None and (self._node.cluster.cluster_state.underlay.is_routed or _is_chained(batch[-1])):
                 pause = _GATHER  # pauses add up along a chain, and the sender would take them for a queue
             if pause is not None or _AWAITED.isdisjoint(map(_kind, batch)):
                 self._awake()

@@ -41,6 +41,8 @@ _PAUSE_FIRST, _PAUSE_MOST = SECOND, 64 * SECOND
 _RETURN_FIRST, _RETURN_MOST = 60 * SECOND, 3600 * SECOND
 _ALARMS = 3
 _LONGEST_GAP = 1200 * MS
+_UNANSWERED, _FLOODED_SHARE, _FLOODED_FOR = 3, 0.5, 600 * SECOND
+"""A peer is flooded while it owes so many counts, and for this time after a count below this share."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +53,7 @@ class _Question:
     frames: int
     bytes: int
     at: int
+    place: int
 
 
 @dataclass(slots=True)
@@ -75,6 +78,15 @@ class _ReceptionStats:
     judged_at: int = -(1 << 60)
     alarms: int = 0
     alarm_at: int = -(1 << 60)
+    questions: int = 0
+    answered: int = 0
+    """The number of questions to it, and the place among them of the latest that it has answered."""
+    flooded_until: int = 0
+
+    @property
+    def is_well(self) -> bool:
+        """Whether it gets most frames, and answers in time."""
+        return self.share >= _LOW and self.questions - self.answered <= 1
 
 
 class Reachability(Component):
@@ -175,6 +187,7 @@ class Reachability(Component):
         stats = self._reception.get(peer.session)
         if question is None or stats is None or question.session != peer.session:
             return
+        stats.answered = max(stats.answered, question.place)
         sent = question.frames - stats.frames
         heard = tally.heard - stats.heard
         if sent >= _JUDGED_FROM:
@@ -185,7 +198,22 @@ class Reachability(Component):
             stats.frames, stats.bytes, stats.heard, stats.at = question.frames, question.bytes, tally.heard, question.at
             if stats.share < _LOW:
                 self.cluster_state.doubt_size([peer.session])
+            if stats.share < _FLOODED_SHARE and self._any_is_well():
+                stats.flooded_until = now + _FLOODED_FOR
             self._look(now)
+
+    def flooded(self, now: int) -> list[int]:
+        """The ids of the peers whose links can't take our frames to all, although another peer's link can."""
+        found = [
+            self.cluster_state.sessions[session].id
+            for session, stats in self._reception.items()
+            if (now < stats.flooded_until or stats.questions - stats.answered >= _UNANSWERED)
+            and session in self.cluster_state.sessions
+        ]
+        return found if found and self._any_is_well() else []
+
+    def _any_is_well(self) -> bool:
+        return any(stats.is_well for stats in self._reception.values())
 
     def _look(self, now: int) -> None:
         """Begin a path probe if a peer has lately received far fewer frames than were sent."""
@@ -213,7 +241,10 @@ class Reachability(Component):
         """Whether all near peers have lately received nearly all frames to all."""
         far = {peer.session for peer in self.cluster_state.online() if peer.far}
         near = (stats for session, stats in self._reception.items() if session not in far)
-        return all(stats.share >= _FINE and now - stats.judged_at <= 2 * _ASK_SELDOM for stats in near)
+        return all(
+            stats.share >= _FINE and now - stats.judged_at <= 2 * _ASK_SELDOM and stats.answered == stats.questions
+            for stats in near
+        )
 
     def _may_ask(self, peer: Peer, now: int) -> bool:
         stats = self._reception.get(peer.session)
@@ -225,10 +256,10 @@ class Reachability(Component):
         for place in range(min(_ASKED, len(online))):
             peer = online[(self._turn + place) % len(online)]
             number = self.cluster_state.next_trial()
-            question = _Question(peer.session, *self.cluster_state.sent_to_all.towards(peer), now)
-            self._questions[number] = question
             if (stats := self._reception.get(peer.session)) is not None:
-                stats.asked_at = now
+                stats.asked_at, stats.questions = now, stats.questions + 1
+                sent = self.cluster_state.sent_to_all.towards(peer)
+                self._questions[number] = _Question(peer.session, *sent, now, stats.questions)
             self.cluster_state.emit(Kind.PROBE, Probe(number, ProbePath.UNICAST, Asking.TALLY).pack(), peer)
         self._turn += _ASKED
 

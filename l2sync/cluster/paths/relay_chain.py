@@ -3,7 +3,8 @@
 The sender tells each node which node comes next in its chain. Nodes pass frames on unchanged, as the sender encrypted
 them. Each node passes on a serial only once, so that even a wrong chain ends.
 
-Where the link copies frames to each node, only bulk data takes a chain, through the receivers of its batch.
+A bulk chain carries only the data of batches, through their receivers. It is used where the link copies frames to each
+node, where multicast is limited, and to spare a slow host.
 """
 
 from __future__ import annotations
@@ -85,20 +86,41 @@ class RelayChain(Component):
                 self._told[peer.session] = after
                 self.messenger.send(Kind.CHAIN, Chain(after).pack(), now, peer)
 
-    def route_bulk(self, receivers: Collection[int], wanting: Collection[int], now: int) -> list[bytes]:
-        """Set up chains for data to these nodes. Returns their first addresses; none if the data has to go to all."""
-        if self.cluster_state.way is FanOut.CHAIN:
-            return []
-        peers = [peer for peer in self.order() if peer.id in receivers]
+    def route_bulk(
+        self, receivers: Collection[int], wanting: Collection[int], now: int, first: Collection[int] = ()
+    ) -> list[list[Peer]]:
+        """Set up chains for data to these nodes, and return them; none if the data has to go to all.
+
+        The nodes in ``first`` come before the others.
+        """
+        peers = sorted(self._by_unicast(receivers), key=lambda peer: peer.id not in first)
         if not (chains := self.bulk.plan(peers, now)):
             return []
         follows = {peer.session: after.id | BULK_ONLY for chain in chains for peer, after in pairwise(chain)}
         self._tell(peers, follows, now)
         self.bulk.on_sent(chains, wanting, now)
+        self._check_mtu(peers, now)
+        return chains
+
+    def route_copies(self, receivers: Collection[int], now: int) -> list[list[Peer]]:
+        """As `route_bulk`, but each node gets a copy of its own, and passes nothing on."""
+        peers = self._by_unicast(receivers)
+        if not all(peer.relay.reached for peer in peers):
+            return []
+        self._tell(peers, {}, now)
+        self._check_mtu(peers, now)
+        return [[peer] for peer in peers]
+
+    def _check_mtu(self, peers: list[Peer], now: int) -> None:
         if now >= self._check_mtu_at:
             self._check_mtu_at = now + _CHECK_MTU
             self.cluster_state.doubt_size(peer.session for peer in peers)
-        return [chain[0].address for chain in chains if chain[0].address is not None]
+
+    def _by_unicast(self, receivers: Collection[int]) -> list[Peer]:
+        """These nodes in their order; none if bulk chains can't be used for them."""
+        peers = [peer for peer in self.order() if peer.id in receivers]
+        is_doubted = not self.cluster_state.underlay.is_routed and any(peer.doubted_at is not None for peer in peers)
+        return [] if self.cluster_state.way is FanOut.CHAIN or is_doubted else peers
 
     def met(self, peer: Peer, now: int) -> None:
         """A peer that is online again has forgotten what it was told."""

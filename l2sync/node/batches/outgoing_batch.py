@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from math import inf
 
 from l2sync.base.transitions import Transitions
 from l2sync.frames import Stage
@@ -13,6 +14,7 @@ from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import BatchKey, ChunkRead
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.transfer import BatchSender, ChunkTable
+from l2sync.transfer.receiver_rates import ALIKE
 
 
 class OfferState(Enum):
@@ -88,6 +90,8 @@ class Lane(Enum):
 
 _AWAITED = (Progress.TOLD, Progress.WANTING)  # not a set: the hash of an enum member is a Python call
 """The others wait for a receiver in one of these states."""
+_MAX_GAP = 1 << 15
+"""A receiver joins a pass only if it has missed fewer generations. It ignores those that are twice as far ahead."""
 
 
 @dataclass(slots=True)
@@ -117,7 +121,13 @@ class OutgoingBatch:
     tiny: bool = False
     """Whether it has so little content that it may be sent while the window is closed."""
     is_bulk: bool = field(default=False, init=False)
-    """Whether its data takes a relay chain on a routed network."""
+    """Whether its data takes a bulk chain, where those are in use."""
+    slow_receivers: frozenset[int] = frozenset()
+    """The receivers of the present pass, if that is one for slow receivers."""
+    postponed: dict[int, list[tuple[int, int]] | None] = field(default_factory=dict)
+    """The receivers that wait for faster ones, with what they have asked for. None: it is silent, and has to ask."""
+    multicast_generations: int = 0
+    """The number of the next generation when data last went to all."""
     precedes_pointers: bool = False
     """Whether the tree's current group of pointers waits for its commit."""
     maybe_missed: bool = False
@@ -136,6 +146,8 @@ class OutgoingBatch:
     """What the receivers that wait for their pass have asked for."""
     _generations: dict[Pass, int] = field(default_factory=dict)
     """The number of the next generation at the end of the last pass of each kind."""
+    _unheard: dict[int, int] = field(default_factory=dict)
+    """For each receiver that was ever postponed, the number of the next generation when it last was."""
 
     @property
     def number(self) -> int:
@@ -177,7 +189,9 @@ class OutgoingBatch:
         if self.audience.get(peer) in (Progress.TOLD, Progress.WANTING, None):
             self._progress(peer, Progress.WANTING)
         self.heard[peer] = now
-        if not self.waits_for_its_pass(peer):
+        if peer in self.postponed:
+            self.postponed[peer] = cut
+        elif not self.waits_for_its_pass(peer):
             self.batch_sender.want(peer, cut, now)
         elif self.audience[peer] in (Progress.WANTING, Progress.LATE):
             self._next_wants[peer] = cut
@@ -190,7 +204,7 @@ class OutgoingBatch:
 
     def receivers(self) -> set[int]:
         """The receivers for which data is sent now."""
-        return self._awaited() | self.batch_sender.active_peers
+        return self._awaited().difference(self.postponed) | self.batch_sender.active_peers
 
     def _awaited(self) -> set[int]:
         return {peer for peer, progress in self.audience.items() if progress in _AWAITED}
@@ -225,6 +239,64 @@ class OutgoingBatch:
         first = max(self._generations.values()) if which is Pass.NEAR else self._generations.get(which, 0)
         self.batch_sender.next_generation = first
 
+    @property
+    def has_slow(self) -> bool:
+        """Whether any of its receivers is served apart for its speed, or ever was."""
+        return bool(self._unheard or self.slow_receivers)
+
+    def postpone(self, peer: int) -> None:
+        """Take a receiver out of the present pass. It asks again for what it lacks."""
+        if peer not in self.postponed:
+            self.postponed[peer], self._unheard[peer] = [], self.batch_sender.next_generation
+            self.batch_sender.forget(peer)
+
+    def regroup(self, slow: Mapping[int, float], now: int) -> None:
+        """Serve the fastest receivers that lack content, and have the commit wait for no slower ones.
+
+        ``slow``: the rates of the slow receivers. A provisional batch waits for all, since any may be its witness.
+        """
+        fastest = max((slow.get(peer, inf) for peer in self.audience), default=inf)
+        for peer in () if self.provisional else self._awaited():
+            if slow.get(peer, inf) < ALIKE * fastest:
+                if peer not in self.batch_sender.peers:
+                    self.postpone(peer)
+                self._progress(peer, Progress.LATE)
+        served = self.receivers() | self.batch_sender.peers
+        asking = {peer for peer, ranges in self.postponed.items() if ranges}
+        top = max((slow.get(peer, inf) for peer in served | asking), default=inf)
+        for peer in sorted(served):
+            if slow.get(peer, inf) < ALIKE * top:
+                self.postpone(peer)
+        waiting = (peer for peer, ranges in self.postponed.items() if ranges is not None)
+        due = [peer for peer in waiting if ALIKE * top <= slow.get(peer, inf) <= top / ALIKE and (served or asking)]
+        if served <= self.postponed.keys() and self._unheard:
+            self._renew_sender(due)
+        for peer in due:
+            if 0 <= self.batch_sender.next_generation - self._first_unheard(peer) < _MAX_GAP:
+                self.heard[peer] = now
+                self.batch_sender.want(peer, self.postponed.pop(peer) or (), now)
+        receivers = self.receivers()
+        self.slow_receivers = frozenset(receivers if receivers <= slow.keys() else ())
+
+    def _first_unheard(self, peer: int) -> int:
+        return max(self._unheard[peer], self.multicast_generations)
+
+    def _renew_sender(self, audience: Collection[int]) -> None:
+        """Drop what the former receivers have asked for, and go on with generations that are new to these."""
+        first = max(map(self._first_unheard, audience), default=self.batch_sender.next_generation)
+        self.batch_sender = BatchSender(self.number, self.table, self.batch_sender.room)
+        self.batch_sender.next_generation = first
+        self._unheard.update(dict.fromkeys(audience, first))
+
+    def give_up_slow(self, stalled: Iterable[int]) -> list[int]:
+        """Serve those of these receivers that are or were slow no more, until they ask again. Returns them."""
+        served = self.batch_sender.active_peers & (self._unheard.keys() | self.slow_receivers)
+        gone = sorted(served.intersection(stalled))
+        for peer in gone:
+            self.postpone(peer)
+            self.postponed[peer] = None
+        return gone
+
     def reports(self, peer: int, now: int) -> None:
         """A receiver reports. It may get all its data from what others asked for, and so never ask itself."""
         self.heard[peer] = now
@@ -239,12 +311,14 @@ class OutgoingBatch:
         if stage is Stage.COMMITTED:
             self._progress(peer, Progress.COMMITTED)
         self._next_wants.pop(peer, None)
+        self.postponed.pop(peer, None)
         self.batch_sender.forget(peer)
 
     def drop(self, peer: int) -> None:
         """Forget a receiver that went offline."""
         self.audience.pop(peer, None)
         self.heard.pop(peer, None)
+        self.postponed.pop(peer, None)
         self._next_wants.pop(peer, None)
         self.batch_sender.forget(peer)
 
@@ -252,7 +326,8 @@ class OutgoingBatch:
         """A receiver is too slow: the others no longer wait for it. It may finish later."""
         if self.audience.get(peer) in _AWAITED:
             self._progress(peer, Progress.LATE)
-            self.batch_sender.defer(peer)
+            if peer not in self.postponed:
+                self.batch_sender.defer(peer)
 
     def note_far(self, far: Collection[int], now: int) -> None:
         """Note whether the commit waits for receivers on other segments alone, while others have the content."""

@@ -6,7 +6,7 @@ from collections import Counter
 
 from l2sync.base.display_path import display_path
 from l2sync.base.wakeups import Urgency, Wake
-from l2sync.cluster import Event, Granted, PeerOffline
+from l2sync.cluster import Event, Granted, PeerOffline, PeerOnline
 from l2sync.frames import (
     DATA_OVERHEAD,
     NOID,
@@ -29,6 +29,7 @@ from l2sync.node.safety.rollback import note_reply, reissue, require_witness
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import BatchSender, chunk_table
+from l2sync.transfer.near_pacer import NearPacer
 
 from .batch_composer import BatchComposer, NextBatch
 from .batch_pacing import BatchPacing
@@ -163,6 +164,7 @@ class OutgoingBatches(Component):
         if not shared.unsent:
             shared.unsent.all_told(shared.counter)
             shared.delta_bases.clear()
+        self.pacing.regroup(batch, now)
         for peer in audience:
             self.pacing.begin(batch, peer, now)
         self._read(batch)
@@ -175,6 +177,7 @@ class OutgoingBatches(Component):
             self._note_reply(batch, sender.id)
             self.pacing.begin(batch, sender.id, now)
             batch.wants(sender.id, message.ranges, now)
+            self.pacing.regroup(batch, now)
             self._begin_next_pass(batch, now)
             self._read(batch)
         elif isinstance(message, Want) and message.ranges:  # else a node outside its audience awaits `late_timeout`
@@ -185,12 +188,13 @@ class OutgoingBatches(Component):
         if (batch := self.batches.get(report.batch)) is None or batch.waits_for_its_pass(peer):
             return
         # The receiver's own done may have overtaken the report. Then it needs nothing more.
-        if batch.audience.get(peer) not in (Progress.STAGED, Progress.COMMITTED):
+        if batch.audience.get(peer) not in (Progress.STAGED, Progress.COMMITTED) and peer not in batch.postponed:
             batch.reports(peer, now)
-            self.pacing.of(batch, peer).on_report(peer, report, now)
             if batch.is_bulk:
                 self.ctx.cluster.relay_chain.bulk.on_report(peer, report.last_serial)
             batch.batch_sender.repair(peer, report, now)
+            if self.pacing.on_report(batch, peer, report, now):
+                self._regroup_all(now)
 
     def done(self, peer: int, message: Done, now: int) -> None:
         """A receiver has staged or committed a batch, or says what failed."""
@@ -198,6 +202,7 @@ class OutgoingBatches(Component):
             return
         self._note_reply(batch, peer)
         batch.done(peer, message.stage, now)
+        self.pacing.regroup(batch, now)
         if not any(peer in b.batch_sender.peers for b in self.batches.values()):
             self.pacing.forget(peer)
         known = self.refused_paths.of(batch.shared, peer)
@@ -227,13 +232,16 @@ class OutgoingBatches(Component):
         for one in self.batches.values():
             if one.provisional and not one.was_reissued:
                 one.provisional = one.shared.write_counter.final < one.last_write[1]
+                self.pacing.regroup(one, self.ctx.now)
 
     def cluster_reported(self, event: Event, now: int) -> None:
-        """A lock was granted, or a receiver is offline."""
+        """A lock was granted, or a receiver has come or gone."""
         match event:
             case Granted(number) if (batch := self.batches.get(number)) is not None:
                 batch.enter(OfferState.LOCKED)
                 self._advance(batch, now)
+            case PeerOnline(peer):
+                self.pacing.receivers.add(peer)
             case PeerOffline(peer):
                 self.peer_offline(peer, now)
 
@@ -243,8 +251,16 @@ class OutgoingBatches(Component):
         self.refused_paths.forget(peer)
         for shared in self.ctx.trees.values():
             shared.peers_in_sync.discard(peer)
-        for batch in list(self.batches.values()):
+        for batch in self.batches.values():
             batch.drop(peer)
+        self.pacing.receivers.remove(peer)
+        self._regroup_all(now)
+
+    def _regroup_all(self, now: int) -> None:
+        """Go on with all batches after receivers have gone, or the set of slow ones has changed."""
+        for batch in self.batches.values():
+            self.pacing.regroup(batch, now)
+        for batch in list(self.batches.values()):
             self._advance(batch, now)
 
     def forget(self, shared: SharedTree, now: int) -> None:
@@ -307,7 +323,7 @@ class OutgoingBatches(Component):
 
     def _advance(self, batch: OutgoingBatch, now: int) -> None:
         self._begin_next_pass(batch, now)
-        if batch.current_pass is not Pass.ONLY:
+        if batch.current_pass is not Pass.ONLY or batch.has_slow:
             self._read(batch)
         if batch.state is OfferState.LOCKED:
             batch.note_far(batch.far, now)
@@ -350,6 +366,8 @@ class OutgoingBatches(Component):
 
     def handle_timer(self, now: int) -> None:
         """Send what the pacer allows, leave slow receivers behind, and start new batches."""
+        if self.pacing.receivers.review(now):
+            self._regroup_all(now)
         for batch, turn in self.pacing.in_turn():
             self._send(batch, now, turn)
             self._remind(batch, now)
@@ -372,12 +390,17 @@ class OutgoingBatches(Component):
         for peer in set(batch.silent(now, settings.stage_timeout)) | lagging:
             if not batch.waits_for_its_pass(peer):
                 batch.leave_behind(peer)
+                self.pacing.regroup(batch, now)
                 self.ctx.counters["left_behind"] += 1
         self.ctx.counters["left_behind"] += batch.go_on_without_far(now, settings.remote_wait)
         batch.defer_far(slow)
         # A receiver that waits for the batch's turn asks once in each stage_timeout.
         for peer in batch.give_up_far(now, 2 * settings.stage_timeout):
             self.pacing.forget(peer)
+        if batch.has_slow:
+            for peer in batch.give_up_slow([*slow, *self.pacing.receivers.find_stalled(batch.slow_receivers)]):
+                self.pacing.forget(peer)
+                self.pacing.regroup(batch, now)
 
     def _send(self, batch: OutgoingBatch, now: int, new_data: bool) -> None:
         due = _send_at(batch, new_data)
@@ -401,15 +424,17 @@ class OutgoingBatches(Component):
             frames, size = sum(span.frames for span in spans), sum(span.body_bytes for span in spans)
             for pacer in pacers:
                 pacer.on_sent(batch.number, first + frames - 1, frames, size)
-            if pacers[0] is self.pacing.near:
-                self.pacing.near.backlog = batch.batch_sender.unsent
+            if isinstance(pacers[0], NearPacer):
+                pacers[0].backlog = batch.batch_sender.unsent
+            if not chains:
+                batch.multicast_generations = max(batch.multicast_generations, batch.batch_sender.next_generation)
             self._read(batch)
 
     def _remind(self, batch: OutgoingBatch, now: int) -> None:
         """Tell the receivers of a batch that waits for its turn. They give up a batch of which they hear nothing."""
         if now < batch.reminded_at + _REMIND:
             return
-        waits = batch.batch_sender.unsent or any(map(batch.waits_for_its_pass, batch.receivers()))
+        waits = batch.batch_sender.unsent or batch.postponed or any(map(batch.waits_for_its_pass, batch.receivers()))
         if waits or (batch.locked and self._follows_another(batch)):
             batch.reminded_at = now
             nothing_more = Entries(False, len(batch.entries), ())
