@@ -226,5 +226,6 @@ def _left(batch: OutgoingBatch, part: Amount, peer: int, share: float) -> Amount
         case Progress.STAGED:
             return Amount(part.entries)
     sender = batch.batch_sender
-    is_served = _is_answered(batch) and peer not in sender.peers - sender.active_peers  # a slow one is served last
+    waits = peer in batch.postponed or peer in sender.peers - sender.active_peers  # a slow one is served last
+    is_served = _is_answered(batch) and not waits
     return Amount(part.entries, min(sender.left, part.size) if is_served else round(part.size * share))

@@ -101,6 +101,7 @@ class StatusBuilder:
         cluster_state = self.ctx.cluster.cluster_state
         suspects = (*self.ctx.cluster.reachability.diagnoses.values(), *self.ctx.cluster.path_mtu.limits())
         suspects += self.version_mismatches.told(now) + cluster_state.underlay.faults
+        suspects += tuple(self.outgoing_batches.pacing.receivers.diagnoses(now))
         unopened = sum(self.ctx.counters[reason] for reason in _NOT_OPENED)
         if any(self.ctx.online()):
             self._unopened_in_company = unopened
