@@ -44,6 +44,8 @@ class Rules:
     """The broadcast frames per second that the switch forwards, from all ports together. 0: none. None: all."""
     multicast_limit: int | None = None
     """The same for multicast frames."""
+    group_burst: int | None = None
+    """The frames that pass these two limits at once. None: those of 1/20 s, but at least five."""
     pad: bool = True
     """Whether short payloads arrive padded, as from a real interface."""
 
@@ -65,16 +67,16 @@ class _Port:
 
 @dataclass(slots=True)
 class _Bucket:
-    """A token bucket that limits frames. It holds the tokens of 1/20 s, but at least five."""
+    """A token bucket that limits frames."""
 
     tokens: float = 5.0
     filled: int = 0
 
-    def takes(self, limit: int | None, now: int) -> bool:
+    def takes(self, limit: int | None, burst: int | None, now: int) -> bool:
         if limit is None:
             return True
         gained = (now - self.filled) * limit / 1e9
-        self.tokens, self.filled = min(self.tokens + gained, max(5.0, limit / 20)) if limit else 0.0, now
+        self.tokens, self.filled = min(self.tokens + gained, burst or max(5.0, limit / 20)) if limit else 0.0, now
         if self.tokens < 1:
             return False
         self.tokens -= 1
@@ -251,9 +253,10 @@ class SimulatedSegment:
         return delivered
 
     def _lets_through(self, address: bytes | None, now: int) -> bool:
+        rules = self.rules
         if address is None:
-            return self._broadcasts.takes(self.rules.broadcast_limit, now)
-        return not address[0] & 1 or self._multicasts.takes(self.rules.multicast_limit, now)
+            return self._broadcasts.takes(rules.broadcast_limit, rules.group_burst, now)
+        return not address[0] & 1 or self._multicasts.takes(rules.multicast_limit, rules.group_burst, now)
 
     def _receivers(self, source: int, address: bytes | None) -> Iterable[int]:
         if address is None or address[0] & 1:
