@@ -22,7 +22,10 @@ _REPORTING = 200 * MS
 _HOP = 3 * MS
 """About how long a node of a chain collects frames before it passes them on."""
 _TARGET_DELAY, _DRAIN_TIME = 5 * MS, 300 * MS
+LONG_QUEUE = 500 * MS
 _PAUSE = 2 * SECOND
+_REPAIRED = 1.5
+"""If a slow receiver gets this multiple of its former rate, slow start finds the new one."""
 
 
 class Delivery(NamedTuple):
@@ -58,6 +61,15 @@ class MeasuringPacer(RoutedPacer):
     def speed_up(self, rate: float) -> None:
         """Go on at no less than this rate (bytes per second), and double it until there are losses."""
         self.rate, self.starting = min(max(self.rate, rate), self.settings.most_rate), True
+
+    def slow_down(self, delivered: float) -> None:
+        """A receiver gets so many bytes per second, behind a long queue. If all receivers wait for that, let it drain.
+
+        Losses would tell only when it is full, and by then peers seem dead.
+        """
+        is_common = self._least_in_flight() > delivered * LONG_QUEUE / SECOND
+        if is_common and (rate := max(0.9 * delivered, self.settings.least_rate)) < self.rate:
+            self.rate, self.starting, self.cuts = rate, False, self.cuts + 1
 
     def restart(self, rate: float, serial: int, slow_start: bool) -> None:
         """Go on at this rate (bytes per second). What happens to frames before ``serial`` no longer counts."""
@@ -138,6 +150,7 @@ class SlowPacer(MeasuringPacer):
     """The least delay so far."""
     _least_delay: int | None = None
     """The least delay in this round."""
+    _had_queue: bool = False
     _unanswered_since: int | None = None
     """Since when data has been sent without a pause, and without a report."""
 
@@ -169,11 +182,22 @@ class SlowPacer(MeasuringPacer):
             self._losses.append(0.0)  # or the losses of a first round that is too fast would pass for usual
         super()._adapt(peer, report, frames, now)
 
-    def drain(self, delivered: float) -> None:
-        """End a round in which so many bytes per second have left the queue. If that stood, go below this rate."""
+    def end_round(self, delivered: float, loss: float, peak: float) -> None:
+        """End a round in which so many bytes per second have arrived. If a queue stood, go below the link's rate.
+
+        ``peak``: the highest rate of the latest rounds.
+        """
+        delivered, self.link_rate = delivered / (1 - loss), min(self.link_rate, peak)
         # A report may be as much later than a frame as the next burst is.
         unqueued = self.base_delay + (_MIN_QUANTUM + 2 * self._frame_size()) * SECOND / self.rate
         excess, self._least_delay = (self._least_delay or 0) - unqueued - _TARGET_DELAY, None
+        stands, self._had_queue = excess > 0 and self._had_queue, excess > 0  # a single late round is jitter
         if excess > 0:
+            self.starting = False
+        elif delivered > _REPAIRED * self.link_rate:
+            self.link_rate, self.starting = delivered, True
+        elif not loss and 2 * self.rate < self.link_rate:  # an outage has lowered it
+            self.rate = min(2 * self.rate, self.settings.most_rate)
+        if stands:
             drained = delivered * max(0.5, 0.95 - excess / _DRAIN_TIME)
             self.rate = min(self.rate, max(drained, self.link_rate / 4))  # other traffic may cause the delay

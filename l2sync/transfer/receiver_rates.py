@@ -45,6 +45,8 @@ class Round:
     got: int = 0
     size: float = 0
     queue: int = 0
+    least_queue: int = 0
+    """The least such delay of its reports, and of the one before. A stalled host delays only one."""
 
     @property
     def rate(self) -> float:
@@ -153,10 +155,11 @@ class ReceiverRates:
             history.current, history.strain = Round(now, now), None
             return None
         this.sent, this.got, this.size = this.sent + delivery.sent, this.got + delivery.got, this.size + delivery.size
+        this.least_queue = min(queue, this.least_queue)
         this.ended, this.queue = now, queue
         if now - this.began < _ROUND_TIME or this.sent < _ROUND_FRAMES:
             return None
-        history.last, history.current = this, Round(now, now)
+        history.last, history.current = this, Round(now, now, least_queue=queue)
         history.rates.append(this.rate)
         history.peak = max(history.rates)
         history.congested += not is_relayed and (this.loses_more(None) or this.queues_more(None))
@@ -181,7 +184,8 @@ class ReceiverRates:
         references = self._references(peer, upstreams, this.ended)
         # A limit on multicast looks like a slow receiver, if there is no other. A trial of unicast tells them apart.
         has_loss = any(map(this.loses_more, references)) if references else bool(upstreams) and this.loses_more(None)
-        if not has_loss and not any(map(this.queues_more, references or [None])):
+        has_queue = any(map(this.queues_more, references)) if references else this.queues_more(None)
+        if not has_loss and not has_queue:
             return
         strain.rounds, strain.peak = strain.rounds + 1, max(strain.peak, this.rate)
         strain.has_loss |= has_loss

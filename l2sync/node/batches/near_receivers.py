@@ -11,7 +11,7 @@ from l2sync.frames import Repair
 from l2sync.frames.ping_extensions import BACKLOGS
 from l2sync.node.base.context import Context
 from l2sync.transfer import PacerSettings
-from l2sync.transfer.measuring_pacer import MeasuringPacer, SlowPacer
+from l2sync.transfer.measuring_pacer import LONG_QUEUE, MeasuringPacer, SlowPacer
 from l2sync.transfer.receiver_rates import ASSUMED_RATE, ReceiverRates, Round
 from l2sync.transfer.route_trial import RouteTrial
 
@@ -94,7 +94,7 @@ class NearReceivers:
         if pacer is self.slow_pacers.get(peer, self.pacer):
             pacer.on_report(peer, report, now)
             if this is not None and this.got and isinstance(pacer, SlowPacer):
-                pacer.drain(this.rate / (1 - this.loss))
+                pacer.end_round(this.rate, this.loss, self.rates.slow[peer])
         return has_changed
 
     def _judge(self, peer: int, this: Round, left: int, receivers: Collection[int]) -> bool:
@@ -109,6 +109,8 @@ class NearReceivers:
             # Its first losses may have lowered the rate already.
             self.pacer.rate = min(max(self.pacer.rate, self.rates.proven()), self.pacer.settings.most_rate)
         if peer not in self.slow_pacers and not self.pacer.is_routed:
+            if this.least_queue > LONG_QUEUE and this.ended - this.began < LONG_QUEUE:
+                self.pacer.slow_down(this.rate / max(1 - this.loss, 0.1))
             self._try_routes(peer, this, left, receivers)
         return False
 
