@@ -104,7 +104,7 @@ def test_the_others_do_not_wait_for_a_slow_host(rates: Sequence[int], queue: int
     fast = [host for host, rate in zip(world.hosts[1:], rates, strict=True) if rate == FAST]
     assert copy(world, fast, size) < 1.2 * time_without_slow_hosts(size, routed)
     world.run(2 * SECOND)
-    assert save_by_rename(world, fast) < 0.1
+    assert save_by_rename(world, fast) < (0.1 if queue == DEEP else 0.3)  # a full queue may drop the lock once
     for host, rate in zip(world.hosts[1:], rates, strict=True):
         assert (host.name in diagnoses(world)) == (rate < FAST)
     assert "peer_offline" not in events(world)

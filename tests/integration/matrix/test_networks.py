@@ -40,6 +40,7 @@ def cluster(place: Path, transport: str) -> Iterator[Cluster]:
         (made.agents[0].tree / "site.conf").write_text("old\n")
         made.start()
         made.flush()
+        assert transport != UDP or wait(lambda: status_of(made.agents[0])["segment"]["way"] == "UDP multicast")
         yield made
 
 
