@@ -24,6 +24,8 @@ _HOP = 3 * MS
 _TARGET_DELAY, _DRAIN_TIME = 5 * MS, 300 * MS
 LONG_QUEUE = 500 * MS
 _PAUSE = 2 * SECOND
+_SPARSE = 100
+"""Below so many frames in a second, the rounds of `Pacer` are too long to let the rate grow in good time."""
 _REPAIRED = 1.5
 """If a slow receiver gets this multiple of its former rate, slow start finds the new one."""
 
@@ -198,6 +200,8 @@ class SlowPacer(MeasuringPacer):
             self.link_rate, self.starting = delivered, True
         elif not loss and 2 * self.rate < self.link_rate:  # an outage has lowered it
             self.rate = min(2 * self.rate, self.settings.most_rate)
+        elif not loss and self.rate < min(1.2 * delivered, _SPARSE * self._frame_size()):
+            self.rate = min(1.06 * self.rate, self.settings.most_rate)
         if stands:
             drained = delivered * max(0.5, 0.95 - excess / _DRAIN_TIME)
             self.rate = min(self.rate, max(drained, self.link_rate / 4))  # other traffic may cause the delay
