@@ -15,6 +15,8 @@ SECOND = 1_000_000_000
 MINUTE = 60 * SECOND
 REST = 4 * SECOND
 """Files that are back within this time need not have been held."""
+RUN_GAP = SECOND // 2
+"""An agent surely sees no pause of a second between removals that are this close."""
 Entries = Mapping[Hashable, Hashable | None]
 """The content at each path but the root. None: it has none by which a rename would show, as a directory."""
 Outage = tuple[int, int]
@@ -117,8 +119,19 @@ class DiskHistory:
         states = self._between(known_at - 3 * REST, settled_at)
         places = Counter(content for _, content in set().union(*(entries.items() for entries in states)))
         gone = {path for path in gone if places[before[0][path]] == 1}  # else it may have been renamed
-        is_mass = self._is_mass(len(gone), size) and self._takes_old_names(first, last, settled_at)
-        return MassDeletion(begin, end, len(gone), size) if is_mass else None
+        if not self._is_mass(len(gone), size) or len(gone & self._last_run(first, last)) < self._least:
+            return None
+        return MassDeletion(begin, end, len(gone), size) if self._takes_old_names(first, last, settled_at) else None
+
+    def _last_run(self, first: int, last: int) -> set[Hashable]:
+        """The names that were removed up to a state without a pause."""
+        run, later = set[Hashable](), self._moments[last].time
+        for moment in reversed(self._moments[first : last + 1]):
+            if later - moment.time > RUN_GAP:
+                break
+            if moment.removed:
+                run, later = run | moment.removed, moment.time
+        return run
 
     def _takes_old_names(self, first: int, last: int, until: int) -> bool:
         """Whether the tree of a minute ago was too small to count, or the deletion begins in it and takes its share."""
