@@ -71,7 +71,7 @@ class PendingDeletions:
         minor = {path: vanished.pop(path) for path in spared}
         moved = guard.moves.went(vanished, minor)
         gone = [path for path in vanished if path not in moved]
-        if gone and not guard.off(now) and guard.waits(shared.tree, gone, now, self._under_way(shared, now)):
+        if gone and not guard.off(now) and guard.waits(gone, now, self._under_way(shared, now)):
             guard.moves.watch_for(vanished[path] for path in gone)
             shared.local_only.keep(map(_at, gone))
             shared.local_only.keep(lost.older.values())  # both may have one cause: an old snapshot of the tree

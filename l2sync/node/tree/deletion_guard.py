@@ -114,9 +114,9 @@ class DeletionGuard:
         """These losses are sent to the other nodes. The tree still has their entries."""
         self.window.record(Change(now, size_of(tree), sent=self.repacks.unpacked(tree, paths)))
 
-    def waits(self, tree: ModTree, gone: Collection[TreePath], now: int, joins: bool) -> bool:
+    def waits(self, gone: Collection[TreePath], now: int, joins: bool) -> bool:
         """Whether a scan's losses have to wait. A few pass at once, unless they belong (``joins``) to a waiting
-        deletion, or make one too large. Temporary files, which came after the run of losses began, do neither.
+        deletion or to a long run of losses. Temporary files, which came after that run began, do neither.
         """
         first, last, count = self._run
         if now - last >= QUIET:
@@ -125,7 +125,7 @@ class DeletionGuard:
         old = set(gone).difference(*(split(change.came) for change in recent if len(gone) < self.least))
         if old:
             self._run = first, now, count + len(old)
-        return count + len(old) >= self.least or (bool(old) and (joins or self.judge(tree, gone, now) is not None))
+        return count + len(old) >= self.least or (joins and bool(old))
 
     def judge(self, tree: ModTree, gone: Collection[TreePath], now: int) -> Loss | None:
         """Judge the waiting losses, with those sent within the window, by the manual's rule. None: they may pass."""

@@ -110,13 +110,24 @@ def test_removing_the_tree_is_held_soon_after_a_deployment(old: int, step: int, 
 
 
 @AGES
-def test_a_deletion_in_small_portions_with_pauses_is_held_at_the_limit(age: int) -> None:
-    tree, site = deployed(200, age)
-    for at in range(0, 200, 10):
+@pytest.mark.parametrize("step", [1, 12])
+def test_a_spool_that_is_worked_off_with_pauses_is_not_held(age: int, step: int) -> None:
+    tree, jobs = deployed(36, age)
+    for at in range(0, 36, step):
+        tree.delete(jobs[at : at + step])
+        tree.wait(13 * S // 10)
+    assert tree.told(jobs) == 36 and not tree.reason
+
+
+@AGES
+def test_small_portions_count_for_a_later_run(age: int) -> None:
+    tree, site = deployed(100, age)
+    for at in range(0, 40, 10):
         tree.delete(site[at : at + 10])
         tree.wait(2 * S)
+    tree.delete(site[40:60])
     tree.wait(2 * S)
-    assert tree.told(site) == 100 and tree.reason.startswith("200 of 200 entries")
+    assert tree.told(site) == 40 and tree.reason.startswith("60 of 100 entries")
 
 
 @AGES
