@@ -26,7 +26,7 @@ from .keys import all_fields, converted, find_field, parse_value
 from .local_agent import LocalAgent
 from .options import dry_run_option, json_option, pass_agent, reporting
 from .other_hosts import compare_hosts
-from .pattern_advice import advise_on_patterns
+from .pattern_advice import advise_on_patterns, key_warnings
 from .transaction import Transaction, transaction
 from .tree_add import require_separate
 
@@ -166,7 +166,7 @@ def _change(
     report: dict[str, object] = {"key": key, "value": value, "old": old, "changed": changed}
     table, _, name = key.rpartition(".")
     for tree in (tree for tree in new.trees if table == f"tree.{tree.name}"):
-        if name in SHARED_KEYS:
+        if name in SHARED_KEYS and not key_warnings(tree, name):  # no line that would spread a mistake
             report |= compare_hosts(change.agent, tree, name, added)
         advise_on_patterns(tree, name, old if isinstance(old, list) else [])
     return report

@@ -11,11 +11,16 @@ from l2sync.agent.config.work_files import WORK_FILES
 from l2sync.cli.base.output import say
 
 
+def key_warnings(tree: TreeSection, key: str) -> list[str]:
+    """The warnings about the mistaken patterns of one key."""
+    return [f"warning: {one}" for one in status_warnings(tree) if one.startswith(f"{key}: ")]
+
+
 def advise_on_patterns(tree: TreeSection, key: str, replaced: Sequence[object]) -> None:
     """Warn if a tree's key has mistaken patterns, or has lost all those for work files. ``replaced``: its old list."""
     if key not in PATTERN_KEYS:
         return
-    if warnings := [f"warning: {one}" for one in status_warnings(tree) if one.startswith(f"{key}: ")]:
+    if warnings := key_warnings(tree, key):
         say(
             [*warnings, "To correct it:", f"    {set_command(tree.name, key, corrected_patterns(tree, key))}"], err=True
         )

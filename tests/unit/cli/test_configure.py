@@ -210,6 +210,11 @@ def paste(host: Host, output: str) -> None:
     host(*shlex.split(output.rpartition("    l2sync ")[2].partition("\n")[0]))
 
 
+def test_a_mistaken_pattern_is_not_recommended_to_other_hosts(host: Host) -> None:
+    assert "run this on each" not in host("config", "set", "tree.www.ignore", "*.iso *.mp4")
+    assert "run this on each" in host("config", "set", "tree.www.ignore", "*.iso", "*.mp4")
+
+
 def test_patterns_that_are_added_to_a_new_tree_are_expendable_only_if_they_say_so(host: Host) -> None:
     host("tree", "add", "new", "@/new")
     host("config", "set", "--add", "tree.new.ignore", ".env")
