@@ -9,7 +9,7 @@ l2sync:
     l2sync_package: "{{ query('fileglob', playbook_dir + '/../dist/l2sync_*.deb') | first }}"
     l2sync_trees: {www: /srv/www}
     l2sync_settings:
-      tree.www.ignore: ["*.swp"]
+      tree.www.brake_ignore: ["/cache/"]
       tree.www.keep_versions_days: 14
     l2sync_gate: true
     l2sync_quorum: [web1, web2, web3]

@@ -133,7 +133,7 @@ def test_the_role_sets_up_a_cluster_and_then_changes_nothing(controller: Control
     assert all(controller.play().values())
     third.until("cat /data/www/index.html", first.name)
     assert "3 of 3 members" in second.do("l2sync quorum status")
-    assert '["*.swp"]' in third.do("systemctl is-active l2sync-gate && cat /etc/l2sync/l2sync.toml")
+    assert '["/cache/"]' in third.do("systemctl is-active l2sync-gate && cat /etc/l2sync/l2sync.toml")
     assert controller.play("--check") == {"web1": 0, "web2": 0, "web3": 0}
     before = [host.do(STATE) for host in machines]
     assert controller.play() == {"web1": 0, "web2": 0, "web3": 0}
