@@ -5,7 +5,7 @@ RE2 doesn't backtrack: a path costs at most its length times that of the pattern
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property, lru_cache
 
 import re2
@@ -70,6 +70,21 @@ class Rules:
         """Whether the path itself is ignored. The caller must ask about the directories above it."""
         at = self.last(path, directory) if self.patterns else None
         return at is not None and not self.patterns[at].negative
+
+
+@lru_cache(16)
+def finder_of(expressions: frozenset[bytes]) -> Callable[[Sequence[bytes]], list[bytes]]:
+    """Make a function that selects the paths which contain any of the expressions. It makes one pass over all."""
+    either = re2.compile(b"|".join(sorted(expressions)), _options(_MEMORY))
+
+    def find(paths: Sequence[bytes]) -> list[bytes]:
+        joined, found, end = b"\0".join(paths) + b"\0", list[bytes](), 0
+        while (match := either.search(joined, end)) is not None:
+            start, end = joined.rfind(b"\0", 0, match.start()) + 1, joined.find(b"\0", match.end())
+            found.append(joined[start:end])
+        return found
+
+    return find
 
 
 class _Expressions:

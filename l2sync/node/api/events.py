@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath
+from l2sync.modtree.ignore_rules import IgnoreRules
 
 from .settings import BatchKey, KeptBack
 
@@ -41,6 +42,17 @@ class Observed:
 
 
 @dataclass(frozen=True, slots=True)
+class RulesInForce:
+    """The ignore rules by which a scan has judged. It precedes that scan's `Observed`.
+
+    It comes at least if they have changed, and if the scan was of the whole tree or of an ignore file.
+    """
+
+    tree: str
+    rules: IgnoreRules
+
+
+@dataclass(frozen=True, slots=True)
 class Prepared:
     """Answer to `Prepare`: indexes of the missing chunks, and the paths that can't be staged, with the reason."""
 
@@ -72,6 +84,8 @@ class Committed:
     applied: Sequence[Entry]
     changed: tuple[TreePath, ...]
     failed: Mapping[TreePath, str]
+    leftovers: tuple[TreePath, ...] = ()
+    """The directories that were to be deleted, and that ``applied`` has as lingering, for their ignored files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +238,7 @@ class ScanForecast:
 
 DiskEvent: TypeAlias = (
     Observed
+    | RulesInForce
     | Prepared
     | Stored
     | Committed
