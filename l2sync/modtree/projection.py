@@ -18,7 +18,7 @@ class Projection(ModTree):
 
     def __init__(self, source: ModTree, exclude: ExcludeRules) -> None:
         super().__init__()
-        self._source, self._exclude = source, exclude
+        self.source, self._exclude = source, exclude
         self._records, self._copies_by_name = source._records, source._copies_by_name
         self._changed = {ROOT, *source.conflicts}
         source._change_sets.append(self._changed)
@@ -33,7 +33,7 @@ class Projection(ModTree):
 
     def close(self) -> None:
         """Stop following the source."""
-        self._source._change_sets[:] = [one for one in self._source._change_sets if one is not self._changed]
+        self.source._change_sets[:] = [one for one in self.source._change_sets if one is not self._changed]
 
     def refresh(self) -> None:
         """Apply the source's changes. The cost depends on their number only."""
@@ -44,7 +44,7 @@ class Projection(ModTree):
 
     def _copy_children(self, directory: TreePath) -> list[TreePath]:
         """Copy what is in a directory. Returns the children that have something below them."""
-        children = self._source._directories[directory]
+        children = self.source._directories[directory]
         excluded = self._exclude.among(directory, list(children.names()))
         if rows := [row for row in children.rows() if row[1] and row[0] not in excluded]:
             own = self._directories[directory] if directory in self._directories else self._reach(directory)
@@ -56,16 +56,23 @@ class Projection(ModTree):
                     self._changed.add(child_path(directory, child))
         return [child_path(directory, child) for child in children.deeper - excluded]
 
-    def _copy(self, path: TreePath) -> None:
-        record, digest = self._source._find(path)
+    def _copy(self, path: TreePath) -> bool:
+        """Copy one entry. Returns whether it is a directory that lingers in the source only."""
+        record, digest = self.source._find(path)
         if not record:
             self.remove(path)
-            return
+            return False
         self._set(path, record, digest)
-        if self._count_record(record) and not self._has_living_below(path):
+        if self._count_record(record) and self._is_empty(path):
             self.put(as_written(self._records.entry(path, record)))
-        elif path in self._source.conflicts:
+            return True
+        if path in self.source.conflicts:
             self.conflicts.add(path)
+        return False
+
+    def _is_empty(self, directory: TreePath) -> bool:
+        """Whether a lingering directory has nothing left here to linger for."""
+        return not self._has_living_below(directory)
 
     def _count_record(self, record: bytes) -> bool:
         """Add a record to the counts. Returns whether it is of a lingering directory."""

@@ -17,6 +17,7 @@ from .convergence.catch_up_responder import CatchUpResponder
 from .convergence.copy_cleanup import CopyCleanup
 from .convergence.digest_announcer import DigestAnnouncer
 from .convergence.files_in_use import FilesInUse
+from .convergence.ignored_entries import IgnoredEntries
 from .convergence.local_changes import LocalChanges
 from .convergence.positions import PositionTracker
 from .convergence.restore_commits import RestoreCommits
@@ -79,6 +80,8 @@ class Components:
             self.cluster_reports,
             # Before the batches: one whose last receiver is gone would be committed with its provisional writes.
             self.rollback_guard,
+            # Before the batches: none may take an entry that is ignored.
+            IgnoredEntries(ctx),
             # Batches before all that compares or holds trees: a comparison of a tree that is about to change is wasted.
             self.incoming_batches,
             self.incoming_batches.commits.opening_gate,

@@ -17,6 +17,7 @@ from l2sync.modtree.packed_entries import PackedEntries, PackedTargets, is_delet
 from l2sync.modtree.packed_observations import PackedObservations
 
 from .batches import Batches, BatchKey
+from .commit.leftovers import amended, lingering_targets
 from .commit.outcomes import CommitResult
 from .commit.read_chunks import read_chunks
 from .commit.rebase import rebased
@@ -29,6 +30,7 @@ from .history.opened_directories import forget_openings
 from .history.quarantine import set_aside
 from .history.versions import Versions
 from .ignore.excluded_rows import forget_excluded
+from .ignore.ignored_rows import forget_ignored, without_ignored
 from .ignore.matcher import IgnoreMatcher
 from .ignore.root_paths import root_paths
 from .index.index import Index
@@ -80,8 +82,9 @@ class TreeStore:
         """All entries that the agent knows of the tree, with the signatures of their files."""
         self.guard = guard
         """Decides whether the tree's root can be trusted now."""
-        roots = root_paths(guard.root)
-        self.ignore_rules = IgnoreMatcher(options.patterns, options.ignore_file, index, exclude_of(options), roots)
+        self.ignore_rules = IgnoreMatcher(
+            options.patterns, options.ignore_file, index, exclude_of(options), options.withheld, root_paths(guard.root)
+        )
         """The rules in force: those of the configuration, and those of ignore files in the tree."""
         self.trust = Privileges(options.privileged, index, options.withheld, name)
         """Decides which entries of other hosts are refused."""
@@ -151,7 +154,7 @@ class TreeStore:
             self.trust.configure(options.privileged)
         self.options = options
         self.trust.withheld = options.withheld
-        self.ignore_rules.configure(options.patterns, options.ignore_file)
+        self.ignore_rules.configure(options.patterns, options.ignore_file, options.withheld)
         self.ignored.changed()
         self._scans.devices = options.devices
         self.open_files.limit_ns = options.close_wait_ns
@@ -353,6 +356,7 @@ class TreeStore:
     def forget(self, digests: Mapping[TreePath, bytes]) -> None:
         """Remove these paths from the index, each only if its entry still has this digest."""
         with self._access.index_errors():
+            digests = forget_ignored(self.index, self.ignore_rules.in_force(), digests)
             if any(row.alive for row in self.index.rows(digests).values()):
                 drop_positions(self.index)
             self.index.forget(digests, digests)
@@ -618,6 +622,22 @@ def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
     report = store._scan(request)  # noqa: SLF001
     store.note_databases([*PackedObservations.of(report.observations).paths, *report.deferred])
     return report
+
+
+def run_commit(
+    store: TreeStore, key: BatchKey, targets: Iterable[Target], last: bool
+) -> tuple[CommitResult, tuple[TreePath, ...]]:
+    """As `TreeStore.commit`, but an ignored file counts as changed, and a deleted directory lingers for such files.
+
+    The second result has those directories.
+    """
+    targets, ignored = without_ignored(rules := store.ignore_rules.in_force(), targets)
+    result = store.commit(key, targets, last)
+    result.changed += ignored
+    if not rules or not (lingering := lingering_targets(targets, result)):
+        return result, ()
+    second = store.commit((key[0], 0), lingering)  # the batch may have ended
+    return amended(result, lingering, second), tuple(entry.path for entry in second.applied)
 
 
 def unclosed_directories(store: TreeStore) -> UnclosedDirectories:

@@ -28,7 +28,7 @@ from l2sync.store import Seen, TreeOptions, TreeStore
 from l2sync.store.history.restore import RestoreResult
 from l2sync.store.index.positions import read_positions, write_positions
 from l2sync.store.index.suspect_paths import write_suspect_paths
-from l2sync.store.tree_store import mount_notices, own_arrivals, unclosed_directories
+from l2sync.store.tree_store import mount_notices, own_arrivals, run_commit, unclosed_directories
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
@@ -293,9 +293,9 @@ class TreeExecutor:
             with self.store.checked_once():
                 staged.extend(step.work() for step in staging)
                 unclosed_directories(self.store).relied_on = effect.relied_on
-                result = self.store.commit(effect.key, effect.targets, effect.last)
+                result, leftovers = run_commit(self.store, effect.key, effect.targets, effect.last)
             applied, changed = PackedEntries.of(result.applied), tuple(result.changed)
-            return api.Committed(self.name, effect.key, applied, changed, dict(result.failed))
+            return api.Committed(self.name, effect.key, applied, changed, dict(result.failed), leftovers)
 
         def finish(result: outcome.Outcome[api.Committed]) -> None:
             placing.end(self._clock(), isinstance(result, outcome.Value))

@@ -41,6 +41,7 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[Tree
     entries = batch.entries.unpacking_at(shared.path_failures.failing)
     if exclude := shared.setup.exclude:
         entries = entries.select([not exclude(path) for path in entries.paths])
+    entries = _without_ignored(ctx, shared, entries, now)
     if shared.stale_rejoin is not None or shared.receives_only:
         entries = entries.unpacking()
     entries = compare_with(shared.tree, entries).without_stale().entries
@@ -60,6 +61,13 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[Tree
     news = news.without(batch.put_off)
     batch.has_pointers = any(entry.is_pointer for entry in news.exceptions)
     batch.relevant = PackedEntries.of(without_early_pointers(ctx, batch, news))
+
+
+def _without_ignored(ctx: Context, shared: SharedTree, entries: PackedEntries, now: int) -> PackedEntries:
+    taken = shared.ignored.without_ignored(entries, ctx.name)
+    if taken is not entries and shared.path_failures.failing:  # they may have failed before they were ignored
+        shared.path_failures.applied(set(entries.paths).difference(taken.paths), now)
+    return taken
 
 
 def adopt_standing(ctx: Context, batch: IncomingBatch, now: int) -> None:

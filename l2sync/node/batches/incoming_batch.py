@@ -165,7 +165,7 @@ class IncomingBatch:
     def _unpack(self, blob: bytes) -> Entry:
         if is_patch(blob):
             path, digest = base_of(blob)
-            base = self.shared.tree.get(path)
+            base = self.shared.ignored.compared.get(path)
             if base is None or digest_of(base.chunks) != digest:
                 self.baseless.append(path)
                 return _UNKNOWN

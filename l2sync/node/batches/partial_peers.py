@@ -19,7 +19,8 @@ from .pointer_filter import CATCHING_UP
 
 
 def without_unwanted(ctx: Context, shared: SharedTree, entries: PackedEntries) -> PackedEntries:
-    """The entries without those that this node, or all of its receivers, exclude."""
+    """The entries to send, without those that this node, or all of its receivers, exclude."""
+    entries = shared.ignored.as_compared(entries)
     if own := shared.setup.exclude:  # the late recovery of a commit may have adopted some
         entries = entries.select([not own(path) for path in entries.paths])
     rules = {shared.parts.excluded_by(peer) for peer, _ in ctx.sharing(shared)}

@@ -164,6 +164,7 @@ class AntiEntropy(Component):
                 shared.path_failures.failing.clear()  # no node has a version that is missing here
                 shared.unsent.pointers.maybe_missed.clear()
                 shared.caught_up.skipped.clear()
+            shared.ignored.in_step()
             current.differ_since, current.wait, current.is_theirs = None, 0, False
             return
         if current.differ_since is None:
@@ -274,7 +275,7 @@ class AntiEntropy(Component):
         if shared.scanned and not shared.found and shared.scan_parts is ScanParts.NONE:
             view = self._view(peer, shared)
             found = (view.differences(to_tree_piece(piece), listed=False) for piece in message.pieces)
-            pieces = [_without_unreadable(shared, view.piece(*place)) for one in found for place in one.deeper]
+            pieces = [_without_unsendable(shared, view.piece(*place)) for one in found for place in one.deeper]
             self._send(shared, pieces, peer, now)
 
     def go_on(self, shared: SharedTree, now: int) -> None:
@@ -310,7 +311,7 @@ class AntiEntropy(Component):
             asks += found.ask if not shared.sends_only else [one for one in found.ask if _due(shared, one[0], now)]
             lacking = set(found.offer).difference(path for path, _ in found.ask)
             self._tree_join.lacked(peer, shared, lacking)
-            offer = self._takes(shared, peer, found.offer)
+            offer = shared.ignored.sendable(self._takes(shared, peer, found.offer))
             shared.offer(self.tombstone_gc.offerable(shared, offer, lacking), now)
         if exclude := shared.setup.exclude:  # pieces that are sent to all have the whole tree
             asks = [one for one in asks if not exclude(one[0])]
@@ -325,10 +326,10 @@ class AntiEntropy(Component):
         for raw, whole in message.items:
             path = tree_path(raw)
             if whole and not _many(shared):
-                paths = self._view(peer, shared).paths(path, MOST_ASKED)
+                paths = shared.ignored.sendable(self._view(peer, shared).paths(path, MOST_ASKED))
                 self._tree_join.lacked(peer, shared, paths)
                 shared.offer(self.tombstone_gc.offerable(shared, paths, set(paths)), now)
-            elif not whole and path in shared.tree:
+            elif not whole and shared.ignored.sendable([path]) and path in shared.tree:
                 shared.offer(self.tombstone_gc.offerable(shared, [path], set()), now)
 
     def _takes(self, shared: SharedTree, peer: int, paths: list[TreePath]) -> list[TreePath]:
@@ -357,7 +358,7 @@ class AntiEntropy(Component):
         return True
 
     def _own_rank(self, shared: SharedTree) -> tuple[bool, int]:
-        return bool(shared.local_only.known), self.ctx.cluster.id
+        return shared.is_apart, self.ctx.cluster.id
 
     def _send_pieces(
         self, shared: SharedTree, places: Sequence[tuple[TreePath, bytes]], peer: int | None, now: int
@@ -371,20 +372,21 @@ class AntiEntropy(Component):
             self.ctx.send_about(shared, Digests(some), now, peer)
 
 
-def _without_unreadable(shared: SharedTree, piece: TreePiece) -> TreePiece:
-    """A piece with zeros for the files that can't be sent, so that no opening waits for them."""
-    if not shared.path_failures.unreadable:
+def _without_unsendable(shared: SharedTree, piece: TreePiece) -> TreePiece:
+    """A piece with zeros for unreadable files and placeholders, so that no opening waits for them."""
+    if not (shared.path_failures.unreadable or shared.ignored.placeholders):
         return piece
     names = []
     for child, digest, subtree in piece.names:
-        entry = shared.tree.get(child_path(piece.path, child))
+        entry = shared.tree.get(path := child_path(piece.path, child))
         is_withheld = entry is not None and shared.path_failures.withholds(entry)
+        is_withheld |= path in shared.ignored.placeholders
         names.append((child, bytes(len(digest)) if is_withheld else digest, subtree))
     return piece._replace(names=tuple(names))
 
 
 def _rank(peer: int, state: TreeState) -> tuple[bool, int]:
-    """The order in which nodes begin. Those with local changes come last: they can't give the content they announce."""
+    """The order in which nodes begin. Those that are apart come last: they can't give the content they announce."""
     return bool(state.state & TreeFlag.APART), peer
 
 

@@ -101,7 +101,7 @@ class CatchUpResponder(Component):
     def _offer(self, shared: SharedTree, paths: list[TreePath], lacking: set[TreePath], now: int) -> None:
         replay, ordinary = shared.unsent.pointers.replay, list[TreePath]()
         assert replay is not None
-        for path in self._tombstone_gc.offerable(shared, paths, lacking):
+        for path in self._tombstone_gc.offerable(shared, shared.ignored.sendable(paths), lacking):
             entry = shared.tree.get(path)
             # The peer may have deferred a file that travels with pointers, so it has to be sent again with them.
             follows = path in shared.unsent.pointers.in_flight or not replay.isdisjoint(ancestors(path))

@@ -63,7 +63,7 @@ class DigestAnnouncer(Component):
         """Announce what may have changed. A tree's state goes out at once; a digest is costly, and may wait."""
         changes, changed = self.ctx.settings_digest, self._changed  # another digest changes the sum too
         for shared in self.ctx.trees.values():
-            changes += shared.tree.changes
+            changes += shared.tree.changes + shared.ignored.changes
             changed = changed or shared.changed_at >= now
         if not changed and changes == self._changes:
             return
@@ -87,7 +87,7 @@ class DigestAnnouncer(Component):
     def _announce(self, now: int) -> None:
         self._at = None
         states = [
-            TreeState(shared.tag, shared.digest, shared.tree.alive, _readiness(shared), shared.replica)
+            TreeState(shared.tag, shared.digest, shared.ignored.compared.alive, _readiness(shared), shared.replica)
             for shared in self.ctx.trees.values()
         ]
         partial = [peer for peer in self.ctx.online() if excludes_of(peer)]
@@ -120,7 +120,7 @@ def _extensions(shared: SharedTree) -> Iterator[TreeState]:
 
 def _readiness(shared: SharedTree) -> int:
     flags = TreeFlag.RECEIVES * shared.receives_only | TreeFlag.SENDS * shared.sends_only
-    flags |= TreeFlag.APART * bool(shared.local_only.known)
+    flags |= TreeFlag.APART * shared.is_apart
     flags |= TreeFlag.KEEPS * (shared.holds.deletions is not None and shared.holds.deletions.loss is not None)
     flags |= TreeFlag.LOST * shared.has_lost_state
     return _stand(shared) | flags

@@ -13,6 +13,8 @@ from l2sync.modtree import ModTree, TreePath
 from l2sync.modtree.exclude_rules import MAX_BYTES, NOTHING, ExcludeRules
 from l2sync.modtree.projection import Projection
 
+from .ignored_paths import IgnoredPaths
+
 MAX_PARTS = 32
 """Limit on the different rules of a tree's online peers. Each costs a `Projection`."""
 _MAX_BACKLOG = 10_000
@@ -23,11 +25,11 @@ _DIGEST = 16
 class PeerParts:
     """Two nodes compare only the paths that neither excludes. So neither learns of an absence that it could misread.
 
-    ``own``: this node's rules. ``tree`` has no path that they exclude.
+    ``own``: this node's rules. The tree, which ``ignored`` has, has no path that they exclude.
     """
 
-    def __init__(self, tree: ModTree, tag: int, own: ExcludeRules) -> None:
-        self._tree, self._tag, self._own = tree, tag, own
+    def __init__(self, ignored: IgnoredPaths, tag: int, own: ExcludeRules) -> None:
+        self._ignored, self._tag, self._own = ignored, tag, own
         self._rules: dict[bytes, ExcludeRules] = {}
         self._projections: dict[bytes, Projection] = {}
 
@@ -74,11 +76,15 @@ class PeerParts:
         return groups
 
     def view(self, peer: Peer | None) -> ModTree:
-        """The tree without what a peer excludes. It must not be changed, and is outdated once the tree is."""
+        """`IgnoredPaths.compared` without what a peer excludes. It is outdated once the tree is changed."""
+        whole = self._ignored.compared
         if peer is None or self.is_covered_by(peer) or not self.has_room_for(peer):
-            return self._tree
-        if (projection := self._projections.get(text := self._text(peer))) is None:
-            projection = self._projections[text] = Projection(self._tree, self.excluded_by(peer))
+            return whole
+        projection = self._projections.get(text := self._text(peer))
+        if projection is None or projection.source is not whole:
+            if projection is not None:
+                projection.close()
+            projection = self._projections[text] = Projection(whole, self.excluded_by(peer))
         projection.refresh()
         return projection
 
@@ -88,10 +94,10 @@ class PeerParts:
             return state
         if (theirs := self._projection_of(peer) if self._own else state) is None:
             return replace(state, digest=bytes(_DIGEST))
-        view, whole = self.view(peer), self._tree.root_digest[:_DIGEST]
+        view, whole = self.view(peer), self.view(None)
         difference = int.from_bytes(theirs.digest) ^ int.from_bytes(view.root_digest[:_DIGEST])
-        digest = (int.from_bytes(whole) ^ difference).to_bytes(_DIGEST)
-        return replace(state, digest=digest, entries=theirs.entries + self._tree.alive - view.alive)
+        digest = (int.from_bytes(whole.root_digest[:_DIGEST]) ^ difference).to_bytes(_DIGEST)
+        return replace(state, digest=digest, entries=theirs.entries + whole.alive - view.alive)
 
     def announcements(self, peers: Iterable[Peer]) -> Iterator[TreeState]:
         """The extensions of a ping with the `view` of each of these peers. Other projections may be freed."""

@@ -48,6 +48,7 @@ from .deletion_guard import DeletionGuard
 from .delta_bases import DeltaBases
 from .first_merge import FirstMerge
 from .holds import Holds
+from .ignored_paths import IgnoredPaths, ignore_files
 from .local_only import LocalOnly
 from .path_failures import PathFailures
 from .peer_parts import PeerParts
@@ -130,6 +131,7 @@ class SharedTree:
     changed_at: int = 0
     delta_bases: DeltaBases = field(default_factory=DeltaBases)
     tree: ModTree = field(init=False)
+    ignored: IgnoredPaths = field(init=False)
     parts: PeerParts = field(init=False)
     tag: int = 0
     """The number that names the tree in frames. It depends on the tree's name and options."""
@@ -148,7 +150,8 @@ class SharedTree:
         self.write_counter = WriteCounter(self.setup.replica, self.setup.counter, self.draw, self.setup.last_final)
         self.unsent = UnsentChanges(UnsentWalk(self.counter))
         self.tree = self.setup.known
-        self.parts = PeerParts(self.tree, self.tag, self.setup.exclude)
+        self.ignored = IgnoredPaths(self.tree)
+        self.parts = PeerParts(self.ignored, self.tag, self.setup.exclude)
         self.unknown = not self.tree.alive and not self.counter
         self.first_merge = FirstMerge.of(self.setup, self.unknown)
         if self.setup.join_record is not None:
@@ -218,6 +221,11 @@ class SharedTree:
         return self.setup.direction == "send"
 
     @property
+    def is_apart(self) -> bool:
+        """Whether the disk lacks content that the digest covers: there are unsent changes, or placeholders."""
+        return bool(self.local_only.known or self.ignored.placeholders)
+
+    @property
     def paused(self) -> str | None:
         """Why nothing is read from the tree or written to it, in words; None if it is not paused."""
         if self.outage is not None:
@@ -236,8 +244,8 @@ class SharedTree:
 
     @property
     def digest(self) -> bytes:
-        """The first 16 bytes of the root digest, as pings carry them."""
-        return self.tree.root_digest[:16]
+        """The first 16 bytes of the root digest, as pings carry them. It covers the placeholders."""
+        return self.ignored.compared.root_digest[:16]
 
     def change_limits(
         self,
@@ -291,6 +299,9 @@ class SharedTree:
         if made:
             if self.replication_log is not None:
                 self.replication_log.append(made)
+            self.ignored.note_scanned(made.paths)
+            if ignore_files(made.paths):  # a peer may confirm a batch by its former rules
+                self.peers_in_sync.clear()
             self.changed_at = now
             if len(made) <= _FEW and self.scanned:
                 small = (new.path for new, old in pairs if self._is_small(new, old))
@@ -519,6 +530,7 @@ class SharedTree:
         put_packed(self.tree, files.entries.as_bytes())
         if taken:
             self.changed_at = now
+            self.ignored.note_committed(taken.paths)
         self.deletion_guard.born(self.tree, _born(pairs), now)
         return [] if self.receives_only else twice
 

@@ -41,6 +41,8 @@ from .unsynced_entries import Opening, UnsyncedEntries
 
 NOT_EMPTY = (errno.ENOTEMPTY, errno.EEXIST)
 """Errors of removing or replacing a directory that isn't empty."""
+ONLY_IGNORED = "the directory contains files that are not synced"
+"""The reason if nothing but ignored files keeps a directory from being removed."""
 _Child = tuple[TreePath, os.stat_result, bytes | None]
 _HOLDS_MORE = (
     "another host has replaced it, and it contains files that are not synced or don't belong to its new owner: "
@@ -320,7 +322,7 @@ class CommitDirectories:
         """Why a directory keeps what is in it; None if a scan would report that, so that the path counts as changed."""
         if self._beneath.holds_closed(job.path):
             return "a file system is, or was, mounted below it: see l2sync status"
-        reason = "the directory contains files that are not synced"
+        reason = ONLY_IGNORED
         with os.scandir(rewound(self._directories.get(job.path))) as listing:
             for item in listing:
                 child, status = TreePath(job.path + b"/" + os.fsencode(item.name)), item.stat(follow_symlinks=False)
@@ -328,6 +330,8 @@ class CommitDirectories:
                     reason = f"{display_path(child)} holds an old file; stop what uses that, and merge any write to it"
                 elif kind_of(status, self._special) and not self._ignore(child, item.is_dir()):
                     return None
+                elif reason == ONLY_IGNORED and (self._ignore.exclude(child) or not self._ignore(child, item.is_dir())):
+                    reason = "the directory contains excluded or special files that are not synced"
         return reason
 
 

@@ -68,6 +68,8 @@ class PreconditionCheck:
             if entry.deleted:
                 return Precondition.DONE
             return Precondition.CHANGED if job.before is not None else Precondition.FREE
+        if entry.deleted and job.before is None and self.unseen(job):
+            return Precondition.DONE  # what stands there is not what was deleted
         if row is not None and job.before is not None:
             sig = signature(status)
             if sig == row.signature:

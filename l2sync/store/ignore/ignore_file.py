@@ -65,6 +65,11 @@ class IgnoreFile:
         """Why the file doesn't count as it is now; None if it does."""
         self.text = b"" if obeyed == "none" or memory is None else _unpacked(memory.meta(_KEY) or "")
 
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the patterns are lost, so that `text` has one that matches all."""
+        return self.text == _HOLD_ALL
+
     def approve_deletion(self) -> bool:
         """Have the next `refresh` drop the patterns of a missing file. Returns whether it is missing."""
         self._is_deletion_approved = self._is_missing

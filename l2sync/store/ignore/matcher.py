@@ -5,11 +5,12 @@ match.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import lru_cache
 
 from l2sync.modtree import PRIVATE, ROOT, TreePath, ancestors, is_too_long, name, parent
 from l2sync.modtree.exclude_rules import ExcludeRules
+from l2sync.modtree.ignore_rules import NO_RULES, IgnoreRules
 from l2sync.modtree.pattern_mistakes import mistakes_in
 from l2sync.modtree.patterns import MOST_BYTES, Pattern, read_patterns
 from l2sync.modtree.rule_set import Rules
@@ -29,7 +30,7 @@ _MOST_SETS = 8
 
 
 class IgnoreMatcher:
-    """The patterns in force. They apply to what is scanned here, not to what other nodes send.
+    """The patterns in force. Scans ask it directly, and the node gets them by `take_news`.
 
     The patterns of the configuration come after those of the tree's files, which can't cancel them. Any thread may ask.
     """
@@ -40,6 +41,7 @@ class IgnoreMatcher:
         obeyed: Obeyed = "root",
         memory: Memory | None = None,
         exclude: Iterable[str] = (),
+        withheld: Collection[TreePath] = (),
         roots: Sequence[str] = (),
     ) -> None:
         self._roots = roots
@@ -52,10 +54,17 @@ class IgnoreMatcher:
         """Warnings for people: lines that are skipped, and files that don't count."""
         self.met = False
         """Whether a scanned directory had other patterns than were known. The reader resets it."""
-        self.configure(patterns, obeyed)
+        self._frozen: tuple[int, IgnoreRules] | None = None
+        """The last result of `in_force`, with the revision of the nested files."""
+        self._reported: IgnoreRules | None = None
+        self.configure(patterns, obeyed, withheld)
 
-    def configure(self, patterns: Iterable[str], obeyed: Obeyed) -> None:
-        """Set the patterns of the configuration, and which of the tree's own files count."""
+    def configure(self, patterns: Iterable[str], obeyed: Obeyed, withheld: Collection[TreePath] = ()) -> None:
+        """Set the patterns of the configuration, and which of the tree's own files count.
+
+        ``withheld``: the agent's own files. Their patterns stop scans only, so that a peer's change is refused aloud.
+        """
+        self._withheld = withheld
         self._configured, self._misconfigured = read_patterns(b"\n".join(map(os.fsencode, patterns)))
         self._file = IgnoreFile(obeyed, self._memory)
         self._nested = NestedIgnoreFiles(obeyed, self._memory, self._roots)
@@ -88,12 +97,38 @@ class IgnoreMatcher:
         self._warn()
         return changed
 
+    def in_force(self) -> IgnoreRules:
+        """The patterns as they are now. Only for the tree's thread.
+
+        Lost patterns stop all scans, but ignore nothing: the tree would forget all of its entries.
+        """
+        if self._file.is_unknown:
+            return NO_RULES
+        if self._frozen is None or self._frozen[0] != self._nested.revision:
+            (texts, above), rules_of = self._nested.frozen(), self._set
+            if lines := [one.line for one in self._alone.patterns]:
+                texts[ROOT] = b"\n".join(lines)
+            rules = IgnoreRules(texts, lambda directory: rules_of(above(directory)), self._withheld)
+            self._frozen = self._nested.revision, rules
+        return self._frozen[1]
+
+    def take_news(self, scanned: Collection[TreePath] | None) -> IgnoreRules | None:
+        """`in_force` after a scan of these paths (None: all), unless that had no ignore file and found no change."""
+        rules, before = self.in_force(), self._reported
+        self._reported = rules
+        return rules if rules is not before or scanned is None or FILE in b"\0".join(scanned) else None
+
     def approve_deletion(self, path: TreePath) -> str | None:
         """Confirm that an ignore file was deleted. Returns what that means; None if none is missing at this path."""
         if not path or name(path) != FILE:
             return None
         is_missing = self._file.approve_deletion() if path == FILE else self._nested.approve_deletion(parent(path))
         return "its patterns no longer apply on this host" if is_missing else None
+
+    def forget(self, deleted: Iterable[TreePath]) -> None:
+        """These paths are gone, and with them their ignore files. Else those would apply to what peers put there."""
+        for path in deleted if self._nested.any_patterns else ():
+            self._nested.forget(path)
 
     def remember(self) -> None:
         """Store the patterns that a scan has found, and update the warnings. Raises sqlite3.Error."""
@@ -179,6 +214,7 @@ class IgnoreMatcher:
         first, self._bad = read_patterns(self._file.text)
         self._mistakes = mistakes_in(self._file.text, self._roots)
         alone = self._alone = self._joined(first)
+        self._frozen = None
 
         @lru_cache(_MOST_SETS)
         def joined(above: Above) -> Rules:

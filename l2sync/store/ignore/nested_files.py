@@ -11,7 +11,8 @@ import base64
 import contextlib
 import json
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from l2sync.modtree import ROOT, TreePath, ancestors
 from l2sync.modtree.pattern_mistakes import mistakes_in
@@ -45,6 +46,8 @@ class NestedIgnoreFiles:
         Any thread reads it.
         """
         self._bytes = 0
+        self.revision = 0
+        """Changes whenever the patterns may have."""
         self.troubles: dict[TreePath, str] = {}
         """By directory, why its file doesn't count as it is now."""
         self.bad: dict[TreePath, list[tuple[int, bytes, str]]] = {}
@@ -109,6 +112,7 @@ class NestedIgnoreFiles:
         if file.trouble is not None:
             self.troubles[place] = file.trouble
         self._unsaved = True
+        self.revision += 1
 
     def approve_deletion(self, place: TreePath) -> bool:
         """As `IgnoreFile.approve_deletion`, for the file of a directory."""
@@ -118,6 +122,7 @@ class NestedIgnoreFiles:
         """Forget a directory's file."""
         if (file := self._files.pop(place, None)) is not None:
             self._bytes -= len(file.text)
+            self.revision += 1
             self._unsaved = True
         for known in (self._weighed, self.troubles, self.bad, self.mistakes):
             known.pop(place, None)
@@ -133,16 +138,12 @@ class NestedIgnoreFiles:
 
         They have at most `MOST_BYTES` of patterns, which bounds the cost of a path.
         """
-        found, left = list[tuple[TreePath, bytes]](), MOST_BYTES
-        if self._weighed:
-            for place in reversed((directory, *ancestors(directory))):
-                cost, text = self._weighed.get(place, (0, b""))
-                if cost > left:
-                    self._beyond.add(place)
-                elif cost:
-                    left -= cost
-                    found.append((place, text))
-        return tuple(found)
+        return _above(self._weighed, self._beyond, directory)
+
+    def frozen(self) -> tuple[dict[TreePath, bytes], Callable[[TreePath], Above]]:
+        """The texts by directory, and `above` as it is now."""
+        weighed = dict(self._weighed)
+        return {place: text for place, (_, text) in weighed.items()}, partial(_above, weighed, set())
 
     def remember(self) -> bool:
         """Store the patterns in force for the next start.
@@ -155,6 +156,19 @@ class NestedIgnoreFiles:
             self._memory.set_meta(_KEY, json.dumps(known))
         self._unsaved = False
         return news
+
+
+def _above(weighed: Mapping[TreePath, tuple[int, bytes]], beyond: set[TreePath], directory: TreePath) -> Above:
+    """See `NestedIgnoreFiles.above`. The directories whose files are left out are added to ``beyond``."""
+    found, left = list[tuple[TreePath, bytes]](), MOST_BYTES
+    for place in reversed((directory, *ancestors(directory))) if weighed else ():
+        cost, text = weighed.get(place, (0, b""))
+        if cost > left:
+            beyond.add(place)
+        elif cost:
+            left -= cost
+            found.append((place, text))
+    return tuple(found)
 
 
 def _there(directory: int) -> bool:

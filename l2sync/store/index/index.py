@@ -417,12 +417,17 @@ class Index(Database):
         rows = self.rows(digests)
         return {path for path, told in digests.items() if told != (rows[path].digest if path in rows else bytes(32))}
 
-    def forget(self, paths: Iterable[TreePath], digests: Mapping[TreePath, bytes] | None = None) -> None:
-        """Delete the rows of these paths, durably; if ``digests`` are given, only those whose entries have them."""
+    def forget(
+        self, paths: Iterable[TreePath], digests: Mapping[TreePath, bytes] | None = None, silent: bool = False
+    ) -> None:
+        """Delete the rows of these paths, durably; if ``digests`` are given, only those whose entries have them.
+
+        ``silent``: this is no change of the tree, so neither the outbox nor the undo log hears of it.
+        """
         rows = self.rows(paths)
         if digests is not None:
             rows = {path: row for path, row in rows.items() if row.digest == digests[path]}
-        changed = [path for path, row in rows.items() if row.alive]
+        changed = [path for path, row in rows.items() if row.alive and not silent]
         links = [(label, row.id) for row in rows.values() if (label := row.entry().link_group)]
         gone = [item for row in rows.values() for item in chunk_rows(row.id, row.entry())]
         with self.transaction():

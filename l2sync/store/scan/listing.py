@@ -159,8 +159,7 @@ class Listing:
                     self._conclusions.skip(child)
                     continue
                 if self._ignore(child, directory):
-                    self._conclusions.skip(child)
-                    continue
+                    continue  # it counts as absent: what the index has there may be of a kind that is not ignored
                 if directory and ANNEX.fullmatch(name):
                     self._conclusions.leave_out(child, _LOST_ANNEX)
                     continue

@@ -298,7 +298,9 @@ class ScanSession:
         early = [path for path in covered if (row := rows.get(path)) is None or not row.alive]
         with Directories(beneath) as directories:
             for path in early:
-                if not (is_gone := directories.is_gone(path)) and not self.seen[path][1].deleted:
+                if self._ignore.in_force().covers(path, self.seen[path][1].kind):
+                    self.seen.discard([path])
+                elif not (is_gone := directories.is_gone(path)) and not self.seen[path][1].deleted:
                     found.unsettled.add(path)  # what can't be read is scanned again, too
                 elif is_gone and not beneath.out_of_sight(path) and not self._ignore.any_above(path):
                     gone = Observation(path=path, kind=Kind.TOMBSTONE)
@@ -377,9 +379,10 @@ class ScanSession:
         if self._ignore.met:
             self._ignore.met = False
             self.ignored.changed()
-        self._ignore.remember()
         if deleted := {seen.path for seen in found.observations if seen.kind is TOMBSTONE}:
             self._guard.check()  # raises Paused if the disk is gone: then nothing was deleted
+            self._ignore.forget(deleted)
+        self._ignore.remember()
         self.unreadable = {path: why for path, why in self.unreadable.items() if path not in self._closed_places}
         self._closed_places = dict(self._mounts.troubles)
         self.unreadable |= self._closed_places

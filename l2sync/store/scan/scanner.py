@@ -224,6 +224,9 @@ class Scanner:
             self._conclusions.note_error(path, error)
             return
         if path != ROOT and self._ignore(path, kind_of(status) is Kind.DIR):
+            if path in self._known and not self._ignores_missing(path):  # it has replaced a kind that is synced
+                self._missing(path)
+                self._gone_below(path)
             return
         was_there = path in self._known
         was_directory = was_there and not signed_inode(self._known[path])

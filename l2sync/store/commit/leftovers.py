@@ -1,0 +1,31 @@
+"""Lets a deleted directory linger for its ignored files, so that its deletion counts as applied (decision 161)."""
+
+from __future__ import annotations
+
+from l2sync.modtree import Kind, Target, ancestors, directories_above, lingering
+from l2sync.modtree.packed_entries import PackedTargets
+
+from .directories import ONLY_IGNORED
+from .outcomes import CommitResult
+
+
+def lingering_targets(targets: PackedTargets, result: CommitResult) -> list[Target]:
+    """The targets of a second commit, in place of the deletions that ignored files have kept from a first one.
+
+    A directory that is in the way of a file has none: that stays a failure, which asks a person to move them.
+    """
+    if not (full := {path for path, reason in result.failed.items() if reason == ONLY_IGNORED}):
+        return []
+    files = {one.entry.path for one in targets if one.entry.kind not in (Kind.DIR, Kind.TOMBSTONE)}
+    paths = {path for path in full if files.isdisjoint((path, *ancestors(path)))}
+    paths |= directories_above(paths).intersection(result.changed)
+    deletions = (one for one in targets if one.entry.deleted and one.entry.path in paths)
+    return [Target(lingering(one.entry), one.expected) for one in deletions]
+
+
+def amended(first: CommitResult, targets: list[Target], second: CommitResult) -> CommitResult:
+    """The result of a commit, after a second one has tried other targets at some of its paths."""
+    paths = {one.entry.path for one in targets}
+    changed = [path for path in first.changed if path not in paths] + second.changed
+    failed = {path: reason for path, reason in first.failed.items() if path not in paths} | second.failed
+    return CommitResult([*first.applied, *second.applied], changed, failed)
