@@ -11,6 +11,7 @@ from l2sync.node.api.effects import RecordLastFinal
 from l2sync.store import TreeOptions, TreeStore
 from l2sync.store.index.suspect_paths import read_suspect_paths, write_suspect_paths
 from l2sync.store.scan.scan_result import rewritten_paths
+from l2sync.store.tree_store import run_commit
 
 _NAME = "www"
 
@@ -88,8 +89,10 @@ class RealDisk:
                 store.store(key, chunks)
                 return api.Stored(_NAME, key, sum(len(data) for _, data in chunks))
             case api.Commit(_, key, targets, last):
-                done = store.commit(key, targets, last)
-                return api.Committed(_NAME, key, tuple(done.applied), tuple(done.changed), dict(done.failed))
+                done, leftovers = run_commit(store, key, targets, last)
+                return api.Committed(_NAME, key, tuple(done.applied), tuple(done.changed), dict(done.failed), leftovers)
+            case api.Explain(_, token, path):
+                return api.Explained(_NAME, token, store.explain(path).ignored)
             case api.Discard(_, key):
                 store.discard(key)
             case api.ReadChunks(_, key, reads):

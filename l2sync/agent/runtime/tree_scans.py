@@ -16,7 +16,9 @@ from l2sync.agent.scheduler.scheduler import Scheduler
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, TreePath
+from l2sync.modtree.ignore_rules import IgnoreRules
 from l2sync.node import api
+from l2sync.node.api.events import RulesInForce
 from l2sync.store.scan.scan_request import ScanReport, ScanRequest
 from l2sync.store.tree_store import run_scan
 
@@ -102,17 +104,19 @@ class TreeScans:
             case api.Observed():
                 self._jobs.report(effect)
 
-    def _scan(self, request: ScanRequest) -> tuple[ScanReport, tuple[Entry, ...]]:
-        return self.run_scan(request), self._store.take_adopted()
+    def _scan(self, request: ScanRequest) -> tuple[ScanReport, tuple[Entry, ...], IgnoreRules | None]:
+        return self.run_scan(request), self._store.take_adopted(), self._store.ignore_rules.take_news(request.paths)
 
-    def _scanned(self, result: outcome.Outcome[tuple[ScanReport, tuple[Entry, ...]]]) -> None:
+    def _scanned(self, result: outcome.Outcome[tuple[ScanReport, tuple[Entry, ...], IgnoreRules | None]]) -> None:
         report: ScanReport | Exception
         try:
-            report, adopted = result.unwrap()
+            report, adopted, rules = result.unwrap()
         except Exception as error:
             report = error
             self._jobs.failed("scan", error)
         else:
+            if rules is not None:
+                self._jobs.report(RulesInForce(self._jobs.name, rules))
             if adopted:
                 self.scheduler.committed({entry.path for entry in adopted})
                 self._jobs.report(api.Adopted(self._jobs.name, adopted))

@@ -151,6 +151,8 @@ class OpeningCheck:
         theirs, failure = difference.theirs, self.shared.path_failures.failing.get(path)
         if mine is not None and digest_in_pieces(mine) == difference.digest:
             return []
+        if mine is None and self.shared.ignored.rules.covers(path, Kind.TOMBSTONE):
+            return []
         if mine is not None and not mine.deleted and failure is not None and failure.in_use:
             return []
         found = [mine] if self._is_outdated(mine, theirs) else []
