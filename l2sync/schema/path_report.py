@@ -50,7 +50,7 @@ class NodeAccount(msgspec.Struct, frozen=True):
 
     ``state``: same (the newest version that any node reported), older, concurrent (neither older nor newer than
     another node's version), none (the node doesn't know the path), no tree, other options (it has the tree with other
-    options), excluded (by its setting ``exclude``), silent (no answer in time), unreachable.
+    options), excluded (by its setting ``exclude``), ignored (by a rule there), silent (no answer in time), unreachable.
     """
 
     name: str = ""

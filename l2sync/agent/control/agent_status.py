@@ -170,7 +170,7 @@ class AgentStatus:
         free, size = store.room
         own: dict[str, object] = {"watch": watch.way, "privileged": store.trust.privileged}
         own |= {
-            "warnings": (*store.warnings, *watch.advice),
+            "warnings": (*tree.warnings, *store.warnings, *watch.advice),
             "disk_free": free,
             "disk_size": size,
         }

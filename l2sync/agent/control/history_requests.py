@@ -259,6 +259,7 @@ class HistoryRequests:
         def read() -> dict[TreePath, bytes]:
             if store.options.copies_aside:  # they are no names of the directory, and await a user's decision
                 past.images = {one: image for one, image in past.images.items() if original_path(one) == one}
+            past.drop_ignored(store.ignore_rules.in_force())
             rows = store.index.rows({path, *past.images, *directories_above(past.images)})
             return {one: row.packed for one, row in rows.items()}
 

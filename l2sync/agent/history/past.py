@@ -12,6 +12,7 @@ import msgspec
 
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, covers, expand, unpack_entry
 from l2sync.modtree.codec import KIND_AT
+from l2sync.modtree.ignore_rules import IgnoreRules
 from l2sync.store.history.deletion_run import DeletionRun
 from l2sync.store.index.undo_log import UNKNOWN, After, LogRow, RowKind, existed
 
@@ -42,6 +43,13 @@ class Past(msgspec.Struct):
     unshared: set[TreePath] = set()
     is_close: bool = False
     host: str = ""
+
+    def drop_ignored(self, rules: IgnoreRules) -> None:
+        """Leave out what is ignored by now, so that a restore doesn't touch it."""
+        for path in rules.candidates(list(self.images)):
+            image = self.images[path]
+            if rules.covers(path, entry_of(image).kind if image != UNKNOWN and existed(image) else Kind.FILE):
+                del self.images[path]
 
 
 class OutOfReach(Exception):

@@ -75,6 +75,8 @@ def _state(node: NodeAccount, newest: VersionInfo | None) -> str:
             return "does not know this path."
         case "excluded":
             return "excludes this path."
+        case "ignored":
+            return "ignores this path."
         case "no tree":
             return "does not have this tree."
         case "other options":

@@ -181,16 +181,17 @@ class PathQueries(Component):
         self.ctx.emit(Answer(question.request, True, data=self._explanation(question, now)))
 
     def _explanation(self, question: _PathQuery, now: int) -> Explanation:
-        reports = [question.mine, *question.reports.values()]
-        newest = newest_of(one.standing for one in reports if one is not None and one.standing is not None)
+        reports = [one for one in (question.mine, *question.reports.values()) if one and not _ignores(one)]
+        newest = newest_of(one.standing for one in reports if one.standing is not None)
         nodes = [self._own_account(question, newest)]
         nodes += self._accounts(question, newest, now)
-        same = all(node.state in ("same", "excluded", "no tree", "unreachable") for node in nodes) or newest is None
+        agreeing = "same", "excluded", "ignored", "no tree", "unreachable"
+        same = all(node.state in agreeing for node in nodes) or newest is None
         return Explanation(
             question.shared.name,
             display_path(question.path),
             tuple(nodes),
-            next((version_info(one) for one in reports if one is not None and one.standing is newest), None),
+            next((version_info(one) for one in reports if one.standing is newest), None),
             tuple(self.status_builder.locks(question.shared, question.path)),
             same and not any(node.state == "silent" for node in nodes),
         )
@@ -229,7 +230,9 @@ def _account(
     if not report.known:
         return NodeAccount(name, number, here, "no tree")
     state = "none"
-    if report.standing is not None and newest is not None:
+    if _ignores(report):
+        state = "ignored"
+    elif report.standing is not None and newest is not None:
         state = compare(report.standing, newest)
     return NodeAccount(
         name,
@@ -247,6 +250,11 @@ def _account(
         ),
         report.in_trouble,
     )
+
+
+def _ignores(report: Report) -> bool:
+    """Whether a node ignores the path. One of 0.3.0 then reports a version that its disk need not have."""
+    return any(remark.about is Note.IGNORED for remark in report.remarks)
 
 
 def _subject(remark: Remark) -> str:

@@ -54,8 +54,10 @@ class PathState:
         yield from self._outgoing(shared, path)
 
     def _on_disk(self, shared: SharedTree, path: TreePath, seen: Explained) -> Iterator[Remark]:
-        if seen.ignored is not None:
-            yield Remark(Note.IGNORED, seen.ignored)
+        if (pattern := seen.ignored or (None if seen.look else shared.ignored.why(path))) is not None:
+            yield Remark(Note.IGNORED, pattern)
+        elif path in shared.ignored.leftovers:
+            yield Remark(Note.UNSUPPORTED, "a deleted directory with ignored files")
         elif seen.look is not None and seen.look.kind is None:
             yield Remark(Note.UNSUPPORTED, seen.look.what)
         elif seen.error is not None:

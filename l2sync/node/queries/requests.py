@@ -327,7 +327,7 @@ class Requests(Component):
             return f"does not take {which}: {reason}"
         if shared.sends_only:
             return "has changes that are not taken here (direction = send)"
-        return f"{OTHER_VERSION} ({entries_told(entries)} there, {shared.tree.alive:,} here)"
+        return f"{OTHER_VERSION} ({entries_told(entries)} there, {shared.ignored.compared.alive:,} here)"
 
 
 def _not_joined(shared: SharedTree) -> str:
