@@ -16,10 +16,11 @@ import msgspec
 from l2sync.client.blocking import Client
 from l2sync.client.errors import NoAgent
 from l2sync.modtree import Entry, name_id
+from l2sync.modtree.entry import DIR
 from l2sync.modtree.exclude_rules import ExcludeRules
 from l2sync.node.queries.merge_preview import Side, What, found_here, meet
 from l2sync.node.queries.survey_client import CannotSurvey
-from l2sync.store import glance, index_place
+from l2sync.store import glance, index_place, matcher
 
 from .config.file import Config, TreeSection
 from .config.host_identity import options_on_host
@@ -112,8 +113,11 @@ def preview(config: Config, tree: TreeSection, invited: bool = False, *, is_adde
     # If others already have content, what is here counts as found, not as written. Written files win (decision 72).
     company = tree.direction != "send" and (invited or here.lost or any(host.entries > 1 for host in there.hosts))
     mine = found_here(here.known, here.seen, config.node.name, here.replica, company)
-    exclude = ExcludeRules(tree.exclude)
-    theirs = {path: entry for path, entry in there.entries.items() if not exclude(path)}
+    exclude, ignores = ExcludeRules(tree.exclude), matcher(tree.ignore)
+    mine, theirs = (
+        {path: one for path, one in entries.items() if not (exclude(path) or (path and ignores(path, one.kind is DIR)))}
+        for entries in (mine, there.entries)
+    )
     found = meet(mine, theirs, tree.direction, invited or (company and not here.known and not here.lost))
     if here.lost:  # a user decides on them (decision 18)
         deleted = [path for path in found.aside if path not in there.entries or there.entries[path].deleted]
