@@ -9,6 +9,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.node.api import DiskEvent, Observed
+from l2sync.node.api.events import RulesInForce
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import SECOND, Host, World
 
@@ -53,7 +54,9 @@ class RealDiskWorld(World):
         self.report(host, host.disk.scan(None))
 
     def report(self, host: Host, event: DiskEvent) -> None:
-        """Also scan again what a scan has postponed, as an agent does."""
+        """Also report the ignore rules, and scan again what a scan has postponed, as an agent does."""
+        if isinstance(event, Observed):
+            super().report(host, RulesInForce(event.tree, host.disk.store.ignore_rules.in_force()))
         super().report(host, event)
         if isinstance(event, Observed) and host.disk.store.unsettled and host.number not in self._retrying:
             self._retrying.add(host.number)
