@@ -18,7 +18,7 @@ from l2sync.modtree.exclude_rules import IGNORE_FILE
 from l2sync.modtree.patterns import exceeds_limits
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.openat import open_beneath
+from l2sync.store.fs.openat import open_beneath, stat_beneath
 from l2sync.store.index.database import FIRST_RELEASE
 
 FILE = IGNORE_FILE
@@ -78,7 +78,8 @@ class IgnoreFile:
     def refresh(self, directory: int) -> bool:
         """Read the file again from its open directory. Returns whether other patterns are in force than before.
 
-        Raises what the memory raises, and OSError if the file of 0.1.0 can't be read now.
+        While another process has a lease on the file, its last patterns stay in force. Raises BlockingIOError if it has
+        none yet, OSError if the file of 0.1.0 can't be read now, and what the memory raises.
         """
         if self._fresh and self._memory is not None and self._memory.meta(FIRST_RELEASE):
             self._inherit(directory, self._memory)
@@ -86,6 +87,10 @@ class IgnoreFile:
             text = b"" if self._obeyed == "none" else self._read(directory)
             if self.text == _HOLD_ALL and exceeds_limits(text):
                 raise NotObeyed("its patterns are too many or too long (shorten it)")
+        except BlockingIOError:
+            if self._fresh and not self.text:
+                raise
+            return False
         except NotObeyed as error:
             self._is_missing = isinstance(error, _Missing)
             kept = "its last valid patterns stay in force" if self.text else "it has no patterns in force"
@@ -124,24 +129,17 @@ class IgnoreFile:
 
     def _read(self, directory: int) -> bytes:
         try:
-            fd = open_beneath(directory, FILE, READ)
+            self._check(stat_beneath(directory, FILE))  # a file that doesn't count isn't opened: it may have a lease
+            with opened(open_beneath(directory, FILE, READ)) as fd:
+                self._check(os.fstat(fd))
+                with open(fd, "rb", closefd=False) as file:
+                    text = file.read(LONGEST + 1)
         except FileNotFoundError:
             return self._absent(directory)
-        except OSError as error:
-            link = error.errno == errno.ELOOP
-            raise NotObeyed("it is a symbolic link" if link else error.strerror or str(error)) from None
-        try:
-            status = os.fstat(fd)
-            if not stat.S_ISREG(status.st_mode):
-                raise NotObeyed("it is not a regular file")
-            if self._obeyed == "root" and (why := _writable_by_others(status)) is not None:
-                raise NotObeyed(f"{why} (chown root, chmod go-w, or l2sync config set tree.NAME.ignore_file any)")
-            with open(fd, "rb", closefd=False) as file:
-                text = file.read(LONGEST + 1)
+        except BlockingIOError:
+            raise
         except OSError as error:
             raise NotObeyed(error.strerror or str(error)) from None
-        finally:
-            os.close(fd)
         if len(text) > LONGEST:
             raise NotObeyed(f"it is longer than {LONGEST >> 10} KiB")
         try:
@@ -150,6 +148,13 @@ class IgnoreFile:
             raise NotObeyed(f"{error} (save it as UTF-8)") from None
         # Where lines end with LF, a CR may be part of a name, as in the "Icon\r" of macOS.
         return text if b"\n" in text else text.replace(b"\r", b"\n")
+
+    def _check(self, status: os.stat_result) -> None:
+        """Raise NotObeyed unless a file of this type, owner and mode counts."""
+        if not stat.S_ISREG(status.st_mode):
+            raise NotObeyed("it is a symbolic link" if stat.S_ISLNK(status.st_mode) else "it is not a regular file")
+        if self._obeyed == "root" and (why := _writable_by_others(status)) is not None:
+            raise NotObeyed(f"{why} (chown root, chmod go-w, or l2sync config set tree.NAME.ignore_file any)")
 
     def _absent(self, directory: int) -> bytes:
         """Handle a missing file. It means that there are no patterns, if only root can have removed it."""

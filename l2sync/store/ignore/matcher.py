@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from functools import lru_cache
 
 from l2sync.modtree import PRIVATE, ROOT, TreePath, ancestors, is_too_long, name, parent
@@ -76,10 +77,16 @@ class IgnoreMatcher:
         """Read the tree's ignore files again. Returns whether the patterns have changed.
 
         ``paths``: paths that will be scanned, which may include ignore files; None: read all known files. Files that
-        can't be read, or don't count, change nothing. Raises sqlite3.Error.
+        can't be read, or don't count, change nothing. Raises sqlite3.Error, and as `IgnoreFile.refresh` does for
+        the root's file.
         """
         text = self._file.text
-        changed = self._file.refresh(beneath.fd)
+        try:
+            changed = self._file.refresh(beneath.fd)
+        except BlockingIOError:
+            if self._memory is not None:  # else no scan follows
+                raise
+            changed = False
         if self._file.text != text:
             self._compile()
         if paths is None:
@@ -142,11 +149,15 @@ class IgnoreMatcher:
             if error.errno in NOT_THERE:
                 self._nested.forget(place)
             return False
-        with opened(directory):
+        with opened(directory), suppress(BlockingIOError):  # the file's own scan is deferred, and comes here again
             return self.meet(place, directory)
+        return False
 
     def meet(self, place: TreePath, directory: int) -> bool:
-        """Read the ignore file of a directory that is being scanned. Returns whether its patterns have changed."""
+        """Read the ignore file of a directory that is being scanned. Returns whether its patterns have changed.
+
+        Raises BlockingIOError if they are unknown because of a lease. The directory has to be deferred then.
+        """
         changed = self._nested.meet(place, directory)
         self.met |= changed
         return changed
