@@ -17,8 +17,8 @@ from random import Random
 
 import msgspec
 
-from . import rights_judges  # noqa: F401 (the summary lists all subclasses of Judge)
-from .generator import OPERATIONS, make, make_partial, make_udp, make_undo, mutate
+from . import ignoring_hosts, rights_judges  # noqa: F401 (the summary lists all subclasses of Judge)
+from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate
 from .judges import Judge
 from .loader import MEASURED
 from .plants import PLANTS
@@ -30,6 +30,8 @@ _MUTATED = 0.1
 """The share of CPU time for mutations of the scenarios which reached new code."""
 _UNMUTATED = 200
 """So many scenarios are all new ones, since most of them still reach new code."""
+_IGNORING = 8
+"""Each seed that is a multiple of this has a second scenario, with ignore rules."""
 _PROGRESS_INTERVAL = 1000
 """A line of progress is printed after so many scenarios."""
 
@@ -44,6 +46,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     add("--jobs", type=int, default=1, metavar="J", help="processes to run them in (1)")
     add("--udp", action="store_true", help="run all new scenarios over UDP, instead of one in nine")
     add("--partial", action="store_true", help="let some hosts of all new scenarios exclude paths")
+    add("--ignore", action="store_true", help="give all new scenarios ignore rules, instead of one in nine")
     add("--undo", action="store_true", help="add point-in-time restores to all new scenarios")
     add("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
     add("--plants", action="store_true", help="list the bugs that can be planted")
@@ -73,6 +76,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
         parser.error(f"{error.filename} can't be written: {error.strerror}. Give another place for the results.")
     if arguments.seeds is None:
         arguments.seeds = 200 if arguments.minutes is None else sys.maxsize
+    arguments.ignore |= arguments.plant is not None and PLANTS[arguments.plant].needs_rules
     return arguments
 
 
@@ -80,6 +84,8 @@ def _check(scenario: Scenario) -> None:
     """Raises ValueError if a scenario can't be run."""
     if scenario.udp and (scenario.released or scenario.standby):
         raise ValueError("udp goes with neither released nor standby")
+    if scenario.ignores and scenario.excludes:
+        raise ValueError("ignores doesn't go with excludes")
     for op in (*scenario.initial, *scenario.operations):
         if op.do not in OPERATIONS:
             raise ValueError(f"there is no operation {op.do!r}")
@@ -102,6 +108,8 @@ class Search:
         self._corpus: list[tuple[float, Scenario]] = []
         """The scenarios that reached new code, with their CPU time (s)."""
         self._stored = [Scenario.load(file) for file in arguments.mutate]
+        self._second: Scenario | None = None
+        """The second scenario of the last seed, until it is run."""
         self._branches: list[str] = []
         self._taken = 0
         self._transitions: set[str] = set()
@@ -126,7 +134,12 @@ class Search:
     def _next(self) -> tuple[Scenario, bool] | None:
         """The next scenario, and whether it is a mutation."""
         with self._lock:
-            if time.monotonic() > self._end or (seed := next(self._seeds, None)) is None:
+            if time.monotonic() > self._end:
+                return None
+            if (second := self._second) is not None:
+                self._second = None
+                return second, False
+            if (seed := next(self._seeds, None)) is None:
                 return None
             if self._stored:
                 return mutate(self._stored[seed % len(self._stored)], seed), True
@@ -139,6 +152,10 @@ class Search:
                 return make_undo(seed), False
             if self._arguments.partial:
                 return make_partial(seed), False
+            if self._arguments.ignore:
+                return make_ignoring(seed), False
+            if seed % _IGNORING == 0 and not (self._arguments.udp or self._arguments.plant):
+                self._second = make_ignoring(seed)
             return (make_udp if self._arguments.udp else make)(seed), False
 
     def _add(self, scenario: Scenario, outcome: Outcome, is_mutated: bool) -> None:
@@ -166,7 +183,7 @@ class Search:
         if not self._arguments.no_shrink:
             scenario = shrunk(runner, scenario, outcome.judge)
             outcome = runner.run(scenario)
-        file = self._arguments.out / f"search-{scenario.seed}.json"
+        file = self._arguments.out / f"search-{scenario.seed}{'-ignore' * bool(scenario.ignores)}.json"
         scenario.save(file)
         plant = f" --plant {self._arguments.plant}" if self._arguments.plant else ""
         print(f"{found}: {outcome.judge}: {outcome.fault}\n  tools/search --replay {file}{plant}", flush=True)

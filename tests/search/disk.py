@@ -15,6 +15,7 @@ from l2sync.store.fs.statx import birth_time
 from . import acls, kernel
 
 PRIVATE = ".l2sync"
+IGNORE_FILE = ".l2syncignore"
 _STASHES = (f"{PRIVATE}/conflicts", f"{PRIVATE}/aside")
 _SIZE = 256 << 20
 
@@ -56,7 +57,7 @@ View = dict[str, State]
 
 
 def is_stashed(path: str) -> bool:
-    return path.startswith(PRIVATE)
+    return path.startswith(PRIVATE) and not path.startswith(IGNORE_FILE)
 
 
 def is_copy(path: str) -> bool:

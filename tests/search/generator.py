@@ -64,6 +64,8 @@ OPERATIONS |= {
     "boot",
     "wipe",
     "exclude",
+    "ignore",
+    "ignore_file",
     "undo",
     OUTAGE,
     BUSY_LOGS,
@@ -112,6 +114,7 @@ _PARENT_RENAMES = (
     (("d/s", "d/r"), ("d", "q")),
 )
 """What partial hosts rename in a scenario. A random rename is seldom one of a directory above excluded paths."""
+_IGNORES = ("/d/", "s/", "/d/s/", "f", "f", "/d/f /a", "/e/ g", "a b", "/d/* !/d/g", "f/ a/", "*-*", "* !*/ !f")
 _UDP = 0.12
 """The share of scenarios over UDP, of those that have neither an old release nor a standby interface."""
 
@@ -153,6 +156,38 @@ def make_partial(seed: int) -> Scenario:
         operations.insert(at, Operation("rename", rng.choice(partial_hosts), old, new, after_ms=rng.choice(_GAPS_MS)))
         at += 1
     return replace(scenario, hosts=hosts, released=(), operations=tuple(operations), excludes=("", *excludes))
+
+
+def make_ignoring(seed: int) -> Scenario:
+    """A scenario in which ignore rules differ between hosts, and are added and removed.
+
+    A host with 0.2.0 has none, since its own faults would show.
+    """
+    scenario, rng = _over_ethernet(seed), Random(f"ignores {seed}")
+    hosts = max(scenario.hosts, rng.choice((2, 3, 3, 4)))
+    kinds = {*CHANGES, *_ACL_CHANGES.values(), *COMMANDS, *FAULTS, "unpack", "snapshot", "decide"}
+    operations = [op for op in scenario.operations if op.do in kinds]
+    used = [op for op in (*scenario.initial, *operations) if op.path in FILES]
+    choices = ["", *rng.sample(_IGNORES, 2), *(f"/{op.path}" for op in rng.sample(used, min(len(used), 2)))]
+    for _ in range(rng.randint(1, 4)):
+        op = Operation("ignore", rng.randrange(hosts), other=rng.choice(choices), after_ms=rng.choice(_GAPS_MS))
+        if (way := rng.random()) < 0.3 and not scenario.released:
+            episode = [replace(op, do="ignore_file", path=rng.choice(("", "", "d")))]
+        elif way < 0.5:
+            episode = [
+                replace(op, host=host, after_ms=rng.choice(_GAPS_MS)) for host in rng.sample(range(hosts), hosts)
+            ]
+        else:
+            episode = [replace(op, n=rng.choice((0, 0, 0, 1, 2)), ms=rng.choice(_OUTAGES_MS[:7]))]
+        for _ in range(rng.randint(0, 2) * bool(used)):
+            do, after_ms = rng.choice(("write", "write", "remove", "remove", "flush")), rng.choice(_GAPS_MS[-6:])
+            path = rng.choice(used).path
+            path = rng.choice((path, *ancestors(path)[1:])) if do == "remove" else path
+            episode.append(Operation(do, rng.randrange(hosts), path, after_ms=after_ms))
+        at = rng.randint(0, len(operations))
+        operations[at:at] = episode
+    ignores = ("" if host in scenario.released else rng.choice(("", rng.choice(choices))) for host in range(hosts))
+    return replace(scenario, hosts=hosts, operations=tuple(operations), ignores=tuple(ignores), standby=False)
 
 
 def make_undo(seed: int) -> Scenario:

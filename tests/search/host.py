@@ -58,6 +58,7 @@ def replace_io() -> None:
         ending = _module(package, "agent.runtime.worker").Ending
         _module(package, "agent.node_runtime").Worker = partial(SimulatedWorker, ending)
         _module(package, "agent.agent").open_link = _open_link
+    _module(CURRENT, "agent.agent").set_up_logs = lambda *_: None  # after a reload, the log still goes to the history
     udp_service.bind_udp, udp_service.UdpSocket = lambda port: None, _open_udp_socket
     TreeStore.commit = _noting_restores(TreeStore.commit)
     IncomingBatch.advance = _noting_deferrals(IncomingBatch.advance)
@@ -293,6 +294,7 @@ class Host:
         """By the number of a job's step: what the operations wait for that are to race with it."""
         self.exclude = "".join(world.scenario.excludes[number : number + 1]).split()
         self._past_excludes: list[list[str]] = []
+        self.ignore = "".join(world.scenario.ignores[number : number + 1]).split()
         self.configure(invited=False)
 
     @property
@@ -320,7 +322,15 @@ class Host:
         self.world.note(self.name, text)
 
     def configure(self, invited: bool) -> None:
-        """Write the configuration as `l2sync init` does. With ``privileged``, the root may get any owner."""
+        """Set the host up as `l2sync init` does."""
+        self.write_configuration()
+        self.invited = invited
+        clear_invited(self.config)
+        if invited:
+            mark_invited(self.config, [TREE])
+
+    def write_configuration(self) -> None:
+        """With ``privileged``, the root may get any owner."""
         node = {"state_dir": str(self.disk.state), "control_socket": str(self.socket)}
         tree = {"privileged": True, "watch": "inotify", "conflicts": "aside" if self.world.scenario.aside else "beside"}
         if any(op.do == "mkfifo" for op in (*self.world.scenario.initial, *self.world.scenario.operations)):
@@ -332,6 +342,8 @@ class Host:
         if self.exclude:
             self._past_excludes.append(self.exclude)
             tree["exclude"] = self.exclude
+        if self.world.scenario.ignores:
+            tree |= {"ignore": self.ignore, "ignore_file": "any"}
         if has_names(self.world.scenario):
             tree["owners"] = "name"
         key, trees = str(self.world.key_file), [(TREE, str(self.disk.root))]
@@ -341,10 +353,6 @@ class Host:
             options["settings"]["cluster"] = {"transport": "udp", **unicast}
         text = configuration_text("search", key, Link.interface, self.name, trees, **options)
         self.config.write_text(re.sub(r"max_conflicts = \d+\n", "", text) if self.released else text)
-        self.invited = invited
-        clear_invited(self.config)
-        if invited:
-            mark_invited(self.config, [TREE])
 
     def job_delay(self, queued: int) -> int:
         slow = self._rng.random() < self.world.scenario.slow_jobs

@@ -239,6 +239,18 @@ class Faults:
             self._host.exclude = op.other.split()
             self._host.configure(invited=False)
 
+    async def ignore(self, op: Operation) -> None:
+        """Set `ignore` to the patterns in ``other``. ``n``: 0 by a reload, 1 by a restart, 2 after a kill."""
+        host = self._host
+        if host.released:
+            return
+        async with self._down(op, kill=op.n == 2) if op.n else host.power:
+            host.ignore = op.other.split()
+            host.write_configuration()
+            self._world.user_acted(host)
+            if not op.n:
+                await host.ask(requests.ReloadQuery())
+
     async def unplug(self, op: Operation) -> None:
         """Pull the cable, which the host notices."""
         with self._world.trouble(self._host, "cut"):

@@ -24,6 +24,8 @@ class Plant(NamedTuple):
     about: str
     judges: tuple[str, ...]
     edits: tuple[Edit, ...]
+    needs_rules: bool = False
+    """Whether only scenarios with ignore rules can show it."""
 
 
 PLANTS = {
@@ -123,6 +125,31 @@ PLANTS = {
             Edit("l2sync/store/history/mounted_files.py", "if not (files := self._linked | files):", "if True:"),
             Edit("l2sync/store/staging/sweep.py", "child = os.path.basename(place)", "return True"),
         ),
+    ),
+    "ignored-received": Plant(
+        "a host takes the changes of others at the paths that it ignores, as in 0.3.0",
+        ("ignored", "convergence"),
+        (Edit("l2sync/node/batches/entry_filter.py", "entries = _without_ignored(ctx, shared, entries, now)", "pass"),),
+        needs_rules=True,
+    ),
+    "ignored-sent": Plant(
+        "a file is sent although it is ignored",
+        ("ignored",),
+        (
+            Edit(
+                "l2sync/store/scan/scanner.py",
+                "if path != ROOT and self._ignore(path, kind_of(",
+                "if False and (path, kind_of(",
+            ),
+            Edit("l2sync/node/tree/shared_tree.py", "self.ignored.note_scanned(made.paths)", "pass"),
+        ),
+        needs_rules=True,
+    ),
+    "lasting-placeholders": Plant(
+        "a host goes on announcing an ignored file that no host can send",
+        ("convergence",),
+        (Edit("l2sync/node/tree/ignored_paths.py", "self._drop_placeholders(paths)", "pass"),),
+        needs_rules=True,
     ),
     "invited-overwrites": Plant(
         "an invited host that starts alone takes itself for the first, as in 0.2.0",

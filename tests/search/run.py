@@ -24,6 +24,7 @@ from l2sync.schema.status import Status
 from . import kernel
 from .disk import ancestors
 from .host import CURRENT, Host, current_agent, replace_io
+from .ignoring_hosts import IgnoringWorld
 from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
 from .partial_hosts import PartialWorld
@@ -67,7 +68,8 @@ def run(scenario: Scenario, finish: Callable[[Outcome], NoReturn]) -> None:
 def _run(scenario: Scenario, finish: Callable[[Outcome], NoReturn], main: Callable[[World], Awaitable[None]]) -> None:
     kernel.own_mounts()
     kernel.mount_tmpfs(_HOME, 1 << 20)
-    world = (PartialWorld if scenario.excludes else World)(scenario, _HOME, finish)
+    kind = PartialWorld if scenario.excludes else IgnoringWorld if scenario.ignores else World
+    world = kind(scenario, _HOME, finish)
     if scenario.hashing_ms:
         SimulatedHashing(scenario.seed, scenario.hashing_ms, lambda: world.working).install()
     SimulatedStaging(scenario.seed, scenario.staging_ms, lambda: world.working).install()
@@ -225,7 +227,7 @@ async def _attend(world: World, host: Host) -> Status | None:
             if tree.paused_until is not None:
                 await Commands(host).resume()
             for failure in tree.failing:
-                if isinstance(world, PartialWorld):
+                if isinstance(world, PartialWorld | IgnoringWorld):
                     world.attend(host, failure.path, failure.reason)
             asks = host.in_doubt and any(problem.code == "held" for problem in status.problems)
             if asks or any(held.by == host.name for held in tree.held):

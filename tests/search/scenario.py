@@ -65,6 +65,8 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """Whether the administrator approves what is rightly held at the end. If not, he restores it."""
     excludes: tuple[str, ...] = ()
     """If set, each host's `exclude`, with spaces between the patterns. `partial_hosts` then judges the run."""
+    ignores: tuple[str, ...] = ()
+    """The same for `ignore`, and `ignoring_hosts`. The ignore files of all users are obeyed."""
 
     def save(self, file: Path) -> None:
         """Write it with one line for each operation."""

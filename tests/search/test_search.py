@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from .__main__ import main
-from .generator import OPERATIONS, make, make_partial, make_udp, make_undo, mutate
+from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate
 from .loader import ROOT
 from .plants import PLANTS
 from .runner import Runner, Unavailable
@@ -58,6 +58,13 @@ def test_scenarios_with_partial_hosts_lose_nothing(runner: Runner, seed: int) ->
     """To shrink one that fails: tools/search --partial --from SEED --seeds 1"""
     for number in range(seed, seed + SEEDS_PER_TEST):
         assert_passes(runner, make_partial(number))
+
+
+@pytest.mark.seeds(quick=1, deep=40, step=SEEDS_PER_TEST)
+def test_scenarios_with_ignore_rules_converge_and_keep_what_is_ignored(runner: Runner, seed: int) -> None:
+    """To shrink one that fails: tools/search --ignore --from SEED --seeds 1"""
+    for number in range(seed, seed + SEEDS_PER_TEST):
+        assert_passes(runner, make_ignoring(number))
 
 
 @pytest.mark.seeds(quick=2, deep=40, step=SEEDS_PER_TEST)
@@ -209,6 +216,7 @@ def test_sigterm_to_the_process_group_ends_the_search_with_its_summary(runner):
 
 def test_all_stored_and_generated_operations_are_known():
     scenarios = [*map(Scenario.load, CASES), *map(make, range(500)), *map(make_partial, range(20)), make_undo(0)]
+    scenarios += map(make_ignoring, range(20))
     assert {op.do for one in scenarios for op in (*one.initial, *one.operations)} == OPERATIONS
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from random import Random
 
 from . import acls
-from .disk import PRIVATE, ancestors
+from .disk import IGNORE_FILE, PRIVATE, ancestors
 from .host import Host
 from .judges import MARK
 from .scenario import Operation
@@ -94,6 +94,17 @@ class User:
             os.utime(self._place(temporary), ns=(mtime_ns, mtime_ns))
         yield
         self._place(temporary).rename(self._place(path))
+        yield
+
+    def ignore_file(self, op: Operation) -> Steps:
+        """Write the patterns in ``other`` to the ignore file of a directory. Without any, remove that file."""
+        place = self._place(os.path.join(op.path, IGNORE_FILE), make=True)
+        if op.other:
+            self._write(
+                place, "".join(f"{line}\n" for line in ("# " + self._data(8).hex(), *op.other.split())).encode()
+            )
+        else:
+            place.unlink()
         yield
 
     def log(self, op: Operation) -> Steps:
