@@ -21,8 +21,12 @@ from l2sync.frames import ALL_FEATURES
 from l2sync.frames.ping_extensions import CALLS
 from l2sync.modtree import Kind, TreePath, ancestors
 from l2sync.modtree.exclude_rules import ExcludeRules
+from l2sync.modtree.ignore_rules import IgnoreRules
+from l2sync.modtree.patterns import read_patterns
+from l2sync.modtree.rule_set import Rules as PatternRules
 from l2sync.node.api import Answer, LockRequest, Request, TreePaused, TreeResumed
 from l2sync.node.api.effects import CallReceived
+from l2sync.node.api.events import RulesInForce
 from l2sync.node.queries.diff_side import DiffCall, Listing, Page, Sketch
 from l2sync.schema.diff import DiffQuery, DiffReport
 from l2sync.schema.named import Named
@@ -327,6 +331,23 @@ async def test_what_a_partial_host_excludes_is_no_difference(nursery: trio.Nurse
     world.run(2 * SECOND)
     assert listed(await bench.diff(host="web2")) == listed(await bench.diff(None, "web0", "web2"))
     assert listed(await bench.diff(host="web2")) == {"site/index": "content"}
+
+
+async def test_what_a_host_ignores_is_no_difference(nursery: trio.Nursery) -> None:
+    world = world_with(b"index", b".env", b"cache/old")
+    a, b = world.hosts
+    text = b"/.env\ncache/\ntmp/\n"
+    b.disk.exclude = ExcludeRules(text.decode().split())  # its scans pass over them
+    world.report(b, RulesInForce("www", IgnoreRules({b"": text}, lambda _: PatternRules(read_patterns(text)[0]))))
+    assert world.run(30 * SECOND, world.in_sync)
+    bench = Bench(world, nursery)
+    assert [(await bench.diff(on=host)).result for host in ("web0", "web1")] == ["same", "same"]
+    pause(world, b)
+    for path in (b"index", b".env", b"cache/new", b"d/cache/new", b"tmp"):
+        world.write(a, path, b"new")
+    world.run(2 * SECOND)
+    for host in ("web0", "web1"):
+        assert listed(await bench.diff(on=host)) == {"d": "missing web1", "index": "content", "tmp": "missing web1"}
 
 
 async def test_a_host_that_cannot_be_asked_is_never_said_to_be_the_same(nursery: trio.Nursery) -> None:

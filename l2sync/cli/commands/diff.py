@@ -50,7 +50,7 @@ def diff(path: str | None, host: str | None, as_json: bool, timeout: float, sock
     A path is missing, or has another type, content, rights (owner, group, mode, ACLs, capabilities), attributes
     (other extended ones, hard links) or time. A missing directory stands for all that is in it. Times of directories,
     and versions that look alike on disk, are listed only if a host differs in nothing else. Paths that either host
-    excludes are not compared. `l2sync why PATH` shows the versions of one path.
+    excludes or ignores are not compared. `l2sync why PATH` shows the versions of one path.
 
     The agents compare what they have scanned, and read no file. The time depends on the number of differences, of which
     10,000 are listed for each tree and host. A host that is away, or runs 0.3.0 or earlier, cannot be compared.

@@ -62,7 +62,8 @@ class Sketch(msgspec.Struct, frozen=True):
     """What a host has at a path. ``entry``: the digest of its entry; zeros if it has none.
 
     ``kind``: that on disk; None if the path exists, but was not read. ``face``: a digest of all that is visible.
-    ``aspects``: a digest for each of `ASPECTS`, if they are known.
+    ``aspects``: a digest for each of `ASPECTS`, if they are known. ``ignores``: whether the host's rules cover a file
+    at this path, and a directory.
     """
 
     entry: bytes
@@ -70,6 +71,7 @@ class Sketch(msgspec.Struct, frozen=True):
     face: bytes = b""
     aspects: tuple[bytes, bytes, bytes, bytes] | None = None
     causes: Annotated[tuple[Cause, ...], msgspec.Meta(max_length=MAX_CAUSES)] = ()
+    ignores: tuple[bool, bool] = (False, False)
 
 
 class Listing(msgspec.Struct, frozen=True):
@@ -181,6 +183,11 @@ class DiffSide:
         return found, False
 
     def _sketch(self, path: TreePath) -> Sketch:
+        rules = self._shared.ignored.rules
+        ignores = rules.covers(path, Kind.FILE), rules.covers(path, Kind.DIR)
+        return msgspec.structs.replace(self._state(path), ignores=ignores)
+
+    def _state(self, path: TreePath) -> Sketch:
         shared, entry = self._shared, self._view.entry_digest(path)[:_DIGEST]
         causes = tuple(islice(self._causes(path), MAX_CAUSES))
         if shared.sends_only and not causes:

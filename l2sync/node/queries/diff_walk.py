@@ -104,6 +104,8 @@ class DiffWalk:
                 if self._is_implied(path):
                     continue
                 mine = side.listing(path, prefix)
+                if not prefix and _is_ignored(mine.sketch, theirs.sketch):
+                    continue
                 if not prefix:
                     self._compare(path, mine.sketch, theirs.sketch, filter(None, halts))
                 if prefix is not None and not self._hides_children(path):
@@ -158,6 +160,13 @@ def merged(differences: Iterable[Difference]) -> list[Difference]:
         hosts = alike[key].hosts + one.hosts if key in alike else one.hosts
         alike[key] = replace(one, hosts=hosts, missing_on=hosts if is_theirs else one.missing_on)
     return list(alike.values())
+
+
+def _is_ignored(mine: Sketch | None, theirs: Sketch | None) -> bool:
+    """Whether either host ignores all that the two have at a path. It may have no placeholder for that yet."""
+    sketches = [one for one in (mine, theirs) if one is not None]
+    kinds = {one.kind is Kind.DIR for one in sketches if one.kind is not Kind.TOMBSTONE} or {False, True}
+    return any(all(one.ignores[is_directory] for is_directory in kinds) for one in sketches)
 
 
 def _how(mine: Sketch, theirs: Sketch) -> tuple[str, ...]:
