@@ -191,7 +191,7 @@ async def test_what_a_failed_commit_has_put_in_place_is_told_before_what_a_look_
     tree.tree_executor.scans.begin(None)
     await until(tree.whole)
 
-    adopted, observed = tree.events
+    _rules, adopted, observed = tree.events
     assert isinstance(adopted, api.Adopted) and [one.author for one in adopted.applied] == ["other"]
     assert isinstance(observed, api.Observed) and b"d/mine" in {one.path for one in observed.observations}
     await tree.worker.run(tree.store.close)
