@@ -7,7 +7,7 @@ any numbered upload may have that name.
 """
 
 WORK_FILES = (
-    # As on one file system, they go with their directory. Otherwise a forgotten swap file would keep it on one host.
+    # They can be made again, so they don't keep a directory that another host has deleted or renamed.
     "# l2sync: expendable",
     "*.dpkg-new",
     "*.dpkg-tmp",
@@ -20,9 +20,9 @@ WORK_FILES = (
     "*;[6-9a-f]" + "[0-9a-f]" * 7,  # rpm appends the time of its transaction; no date such as 20270104 matches
     "*.apk-new",
     ".apk." + "?" * 48,  # a hash of package and path
-    ".*.sw[m-p]",  # vim counts down from .swp, which is also nano's lock; .swf and .swc are content
-    ".#*",  # this and the next: the lock and the auto-save file of Emacs
-    "\\#*#",
-    # So that patterns which users append are not expendable.
+    ".#*",  # the lock of Emacs
+    # These may have unsaved work. The mark also holds for the patterns that users append.
     "# l2sync: precious",
+    ".*.sw[m-p]",  # vim counts down from .swp, which is also nano's lock; .swf and .swc are content
+    "\\#*#",  # the auto-save file of Emacs
 )

@@ -102,8 +102,8 @@ def test_dpkg_upgrades_each_host_as_if_it_were_alone(
     # Without its `.dpkg-new`, dpkg keeps the old checksum, and at the next upgrade takes the file for an edited one.
     assert {(root / DATABASE).read_text() for root in synced} == {(control / DATABASE).read_text()}
 
-    # A forgotten swap file does not keep a deleted directory.
-    (hosts.agents[1].tree / "snippets/.ssl.conf.swp").write_text("swap")
+    # A forgotten work file does not keep a deleted directory.
+    (hosts.agents[1].tree / "snippets/ssl.conf.dpkg-dist").write_text("the package's")
     hosts.flush()
     shutil.rmtree(hosts.agents[0].tree / "snippets")
     hosts.flush()

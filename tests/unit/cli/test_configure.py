@@ -222,9 +222,9 @@ def test_patterns_that_are_added_to_a_new_tree_are_expendable_only_if_they_say_s
     host(*line)
     assert host(*line).startswith("nothing changed") and not host.warnings
     rules = IgnoreMatcher(load_config(host.file).trees[-1].ignore)
-    names = (b".env", b"a.o", b".a.swp")
+    names = (b".env", b"a.o", b"a.dpkg-new")
     assert all(rules(name, False) for name in names)
-    assert [name for name in names if rules.expendable(name, False)] == [b"a.o", b".a.swp"]
+    assert [name for name in names if rules.expendable(name, False)] == [b"a.o", b"a.dpkg-new"]
 
 
 @pytest.mark.parametrize("line", ["config set tree.new.ignore cache/", "tree add new @/new --set ignore=cache/"])
