@@ -138,7 +138,8 @@ class PathQueries(Component):
         """The disk has looked at a path, which completes this node's own answer."""
         if not isinstance(event, Explained) or (look := self._looks.pop(event.token, None)) is None:
             return
-        entry = look.shared.tree.get(look.path)
+        ignored = look.shared.ignored
+        entry = (ignored.compared if look.path in ignored.leftovers else look.shared.tree).get(look.path)
         below, in_trouble = self.path_state.below(look.shared, look.path)
         report = Report(
             look.number,
