@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.test_preview import preview
 from tests.integration.test_tree_command import l2sync
 from tests.rig.agents import Agent, Cluster
 
@@ -73,6 +74,7 @@ def test_a_host_joins_after_synced_files_were_ignored_and_edited(three: Cluster)
     put(first, "index.php", "a bad release")
     three.flush()
     ignore_and_edit(three)
+    assert "have ignore files" in preview(joiner, "www").stdout
     joiner.start()
     three.flush()
     assert texts(three, ".env") == texts(three, "var/cache/page") == ["of 0", "of 1", None]
@@ -99,6 +101,7 @@ def test_one_host_ignores_what_another_deletes_and_changes(three: Cluster) -> No
     assert (texts(three, ".env"), texts(three, "plugin/x.log")) == (["own", None, None], ["log", None, None])
     assert (texts(three, "plugin/code.php"), texts(three, "new.log")) == ([None] * 3, [None, "new", "new"])
     assert [warning.partition(":")[0] for warning in warnings(own) if "kept here" in warning] == ["plugin"]
+    assert json.loads(own.ask("why", "www:plugin", "--json").stdout)["newest"]["kind"] == "tombstone"
     assert_healthy(three)
 
     l2sync(own, "config", "set", "--config", own.config, "tree.www.ignore", "/plugin/x.log")
