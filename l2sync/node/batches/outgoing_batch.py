@@ -288,14 +288,20 @@ class OutgoingBatch:
         self.batch_sender.next_generation = first
         self._unheard.update(dict.fromkeys(audience, first))
 
-    def give_up_slow(self, stalled: Iterable[int]) -> list[int]:
-        """Serve those of these receivers that are or were slow no more, until they ask again. Returns them."""
-        served = self.batch_sender.active_peers & (self._unheard.keys() | self.slow_receivers)
-        gone = sorted(served.intersection(stalled))
-        for peer in gone:
+    def give_up_stalled(self, stalled: Iterable[int], now: int, timeout: int) -> list[int]:
+        """Stop serving receivers that hold up a pass, until they ask again. Returns them.
+
+        These are the ``stalled`` ones that are or were slow. While another receiver waits for its pass, so are the
+        late ones that were silent for ``timeout`` ns.
+        """
+        gone = set(stalled) & self.batch_sender.active_peers & (self._unheard.keys() | self.slow_receivers)
+        if any(self.postponed.values()):
+            late = (peer for peer in self.batch_sender.peers if self.audience.get(peer) is Progress.LATE)
+            gone.update(peer for peer in late if now - self._silent_since(peer) >= timeout)
+        for peer in sorted(gone):
             self.postpone(peer)
             self.postponed[peer] = None
-        return gone
+        return sorted(gone)
 
     def reports(self, peer: int, now: int) -> None:
         """A receiver reports. It may get all its data from what others asked for, and so never ask itself."""

@@ -398,7 +398,8 @@ class OutgoingBatches(Component):
         for peer in batch.give_up_far(now, 2 * settings.stage_timeout):
             self.pacing.forget(peer)
         if batch.has_slow:
-            for peer in batch.give_up_slow([*slow, *self.pacing.receivers.find_stalled(batch.slow_receivers)]):
+            stalled = [*slow, *self.pacing.receivers.find_stalled(batch.slow_receivers)]
+            for peer in batch.give_up_stalled(stalled, now, 2 * settings.stage_timeout):
                 self.pacing.forget(peer)
                 self.pacing.regroup(batch, now)
 
