@@ -51,7 +51,7 @@ class Components:
         self.cluster_reports = ClusterReports(ctx)
         self.rollback_guard = RollbackGuard(ctx)
         self.incoming_batches = IncomingBatches(ctx)
-        self.outgoing_batches = OutgoingBatches(ctx, send_data)
+        self.outgoing_batches = OutgoingBatches(ctx, send_data, self.incoming_batches.batches)
         self.tombstone_gc = TombstoneGc(ctx)
         self.tree_outages = TreeOutages(ctx, self.tombstone_gc, self._forget)
         self.version_mismatches = VersionMismatches(ctx)

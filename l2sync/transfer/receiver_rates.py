@@ -1,7 +1,8 @@
 """Measures the rate of each receiver, and finds the slow ones (decision 159).
 
 A receiver is *strained* while it has more loss or delay than a reference: the node before it in a chain, or else the
-best other receiver. It is *slow* if meanwhile it gets much less than the others are known to take.
+best other receiver. It is *slow* if meanwhile it gets much less than the others are known to take. Without a
+reference, a prompt answer of another peer has to show that the queue is not on the sender's own link.
 
 Times are in ns, rates in bytes per second.
 """
@@ -22,12 +23,14 @@ ALIKE = 0.7
 """A receiver that gets this share of another one's rate shares its transmissions."""
 _RECOVERED = 0.8
 _UNEXPLAINED = 0.25
-"""The share that applies without a reference. Then the sender's own link may be the cause."""
+"""The share that applies without a reference, or among several origins. Then the receiver need not be the cause."""
 ASSUMED_RATE = PacerSettings().first_rate
 """What a receiver is taken to get until it has shown otherwise."""
 _ROUND_TIME, _ROUND_FRAMES = 50 * MS, 4
 _LOSS, _LOST_FRAMES, _QUEUE = 0.2, 4, 40 * MS
 """So much more than the reference has is a strain: the share and the number of lost frames, or the delay."""
+_CONTESTED_QUEUE = 250 * MS
+"""Several origins fill the queue of a fast link too, but it is shorter than this."""
 _STRAINED_ROUNDS = 3
 _ROUNDS_KEPT = 32
 _RECENT = 2 * SECOND
@@ -74,6 +77,8 @@ class _Strain:
     rounds: int = 0
     peak: float = 0
     has_loss: bool = False
+    unexplained_at: int | None = None
+    """The end of the first round without a reference; None if the latest had one."""
 
 
 @dataclass(slots=True)
@@ -108,6 +113,8 @@ class ReceiverRates:
         """Receivers that were slow. The cause may have been the node before them, so they lead a chain."""
         self._histories: dict[int, _History] = {}
         self._reviewed_at = 0
+        self._unqueued_at = -1
+        """When the sender's own link was last seen without a queue."""
 
     def add(self, peer: int) -> None:
         """A peer is online."""
@@ -125,6 +132,16 @@ class ReceiverRates:
         """Take the smoothed round trip to a peer, if one is known."""
         if trip is not None and (history := self._histories.get(peer)) is not None:
             history.least_trip = min(history.least_trip, trip)
+
+    def note_answer(self, peer: int, asked_at: int, trip: int) -> None:
+        """Take the round trip of a single frame that went to a peer directly."""
+        if (history := self._histories.get(peer)) is not None and trip - history.least_trip < _QUEUE // 2:
+            self._unqueued_at = max(self._unqueued_at, asked_at)
+
+    def doubts_own_link(self, peer: int) -> bool:
+        """Whether a receiver is strained without a reference, so that only `note_answer` can show it to be slow."""
+        strain = self._histories[peer].strain
+        return strain is not None and strain.unexplained_at is not None and self._unqueued_at < strain.unexplained_at
 
     def least_trip(self, peer: int) -> int:
         """The round trip to a peer without queues."""
@@ -165,17 +182,21 @@ class ReceiverRates:
         history.congested += not is_relayed and (this.loses_more(None) or this.queues_more(None))
         return this
 
-    def judge(self, peer: int, this: Round, upstreams: Mapping[int, int | None]) -> None:
-        """Update `slow` and `suspects` after a round. ``upstreams``: the chains; none if data goes to all at once."""
+    def judge(self, peer: int, this: Round, upstreams: Mapping[int, int | None], origins: int) -> None:
+        """Update `slow` and `suspects` after a round.
+
+        ``upstreams``: the chains; none if data goes to all at once. ``origins``: the number of nodes that send bulk
+        data now, with this one.
+        """
         if peer in self.slow:
             self.slow[peer] = self._histories[peer].peak
         else:
-            self._judge_strain(peer, this, upstreams)
+            self._judge_strain(peer, this, upstreams, origins)
         if self.slow and this.ended - self._reviewed_at >= _ROUND_TIME:
             self._reviewed_at = this.ended
             self._readmit()
 
-    def _judge_strain(self, peer: int, this: Round, upstreams: Mapping[int, int | None]) -> None:
+    def _judge_strain(self, peer: int, this: Round, upstreams: Mapping[int, int | None], origins: int) -> None:
         history = self._histories[peer]
         strain, history.strain = history.strain or _Strain(this.began), None
         self.suspects.discard(peer)
@@ -189,15 +210,18 @@ class ReceiverRates:
             return
         strain.rounds, strain.peak = strain.rounds + 1, max(strain.peak, this.rate)
         strain.has_loss |= has_loss
-        expected = self.expected(peer)
-        if strain.peak >= expected * (ALIKE if references else _UNEXPLAINED):
+        strain.unexplained_at = None if references else strain.unexplained_at or this.ended
+        expected = self.expected(peer) / origins  # they share its link, and not evenly
+        if strain.peak >= expected * (ALIKE if references and origins == 1 else _UNEXPLAINED):
             return
         # The clearer the case, the sooner it is decided. Delay alone may come from a busy CPU, which is seldom so slow.
         share = strain.peak / expected / 2 if strain.has_loss else min(strain.peak / min(expected, ASSUMED_RATE), 1)
+        if origins > 1 and this.queue < _CONTESTED_QUEUE:
+            share = 1  # one origin may starve another for a while
         rounds = _STRAINED_ROUNDS - (bool(upstreams) and not strain.has_loss)  # a chain has no common queue
-        if strain.rounds < rounds or this.ended - strain.began < share * SECOND:
-            history.strain = strain
-            self.suspects.update([peer] if strain.has_loss else ())
+        history.strain = strain
+        if strain.rounds < rounds or this.ended - strain.began < share * SECOND or self.doubts_own_link(peer):
+            self.suspects.update([peer] if strain.has_loss and origins == 1 else ())
         else:
             self.set_slow(peer, strain.peak)
 
@@ -206,7 +230,7 @@ class ReceiverRates:
         history = self._histories[peer]
         history.rates.clear()
         history.rates.append(rate)
-        history.congested = _STRAINED_ROUNDS
+        history.congested, history.strain = _STRAINED_ROUNDS, None
         self.slow[peer] = history.peak = rate
 
     def _references(self, peer: int, upstreams: Mapping[int, int | None], now: int) -> list[Round]:

@@ -62,8 +62,8 @@ def save_by_rename(world: World, hosts: Sequence[Host], name: bytes = b"saved", 
     return seconds_until(world, hosts, name)
 
 
-def diagnoses(world: World) -> str:
-    return "; ".join(world.hosts[0].node.status(world.now).segment.suspects)
+def diagnoses(world: World, sender: int = 0) -> str:
+    return "; ".join(world.hosts[sender].node.status(world.now).segment.suspects)
 
 
 def events(world: World) -> set[str]:
@@ -168,6 +168,21 @@ def test_a_slow_host_that_hangs_holds_up_no_other_slow_one() -> None:
 
 
 @deep
+def test_a_fast_host_that_has_dropped_a_batch_holds_up_no_slow_one() -> None:
+    world = cluster((FAST, FAST, SLOW))
+    origin, _, silent, slow = world.hosts
+    copy(world, world.hosts, 4 * MB, b"first")
+    world.run(2 * SECOND)
+    world.write(origin, b"large", noise(5 * MB))
+    world.run(SECOND // 10)
+    (batch,) = silent.node.incoming_batches.batches.values()
+    silent.node.incoming_batches.commits.drop(batch)
+    assert seconds_until(world, [slow], b"large") < 35
+    assert world.run(90 * SECOND, lambda: not origin.node.outgoing_batches.batches)
+    settled(world, 60)
+
+
+@deep
 @pytest.mark.parametrize(("queue", "routed"), [(SHALLOW, False), (DEEP, False), (DEEP, True)])
 def test_a_slow_host_that_returns_delays_no_rename(queue: int, routed: bool) -> None:
     world = cluster((FAST, SLOW), queue, routed)
@@ -217,6 +232,52 @@ def test_a_slow_sender_blames_no_receiver(routed: bool) -> None:
     world.segment.set_port(world.hosts[0].port, rate=10 * MBIT)
     assert copy(world, world.hosts, size) < 1.5 * line_time(size, 10 * MBIT)
     assert not diagnoses(world)
+
+
+@pytest.mark.parametrize(
+    ("mbits", "routed"),
+    [
+        (10, True),
+        *(pytest.param(mbits, True, marks=deep) for mbits in (5, 15, 50)),
+        *(pytest.param(mbits, False, marks=deep) for mbits in (5, 10, 50)),
+    ],
+)
+def test_no_host_of_a_slow_network_is_ever_taken_for_slow(mbits: int, routed: bool) -> None:
+    size, world = mbits * 150_000, cluster([mbits * MBIT] * 3, routed=routed)
+    world.segment.set_port(world.hosts[0].port, rate=mbits * MBIT)
+    assert seconds_without_blame(world, world.hosts[:1], size) < 1.25 * line_time(size, mbits * MBIT)
+
+
+def seconds_without_blame(world: World, writers: Sequence[Host], size: int) -> float:
+    """The time until a file of each writer is everywhere. Meanwhile no status may name a slow host or a limit."""
+    began = world.now
+    for writer in writers:
+        world.write(writer, writer.name.encode(), noise(size, writer.number))
+    while not all(writer.name.encode() in host.disk.files for writer in writers for host in world.hosts):
+        world.run(SECOND // 50)
+        assert world.now - began < 60 * SECOND
+        assert not any("Mbit/s" in diagnoses(world, writer.number) for writer in writers)
+    return (world.now - began) / SECOND
+
+
+@deep
+@pytest.mark.parametrize(
+    ("hosts", "writers", "queue", "routed"),
+    [(4, 3, DEEP, False), (4, 3, 256 << 10, False), (3, 2, DEEP, False), (4, 2, DEEP, False), (4, 3, DEEP, True)],
+)
+def test_hosts_that_write_at_once_blame_no_receiver(hosts: int, writers: int, queue: int, routed: bool) -> None:
+    world = cluster([FAST] * (hosts - 1), queue, routed)
+    assert seconds_without_blame(world, world.hosts[:writers], 12 * MB) < 2.5 * line_time(writers * 12 * MB, FAST)
+
+
+@deep
+@pytest.mark.parametrize("routed", [False, True])
+def test_hosts_that_write_at_once_do_not_wait_for_a_slow_host(routed: bool) -> None:
+    size, world = 12 * MB, cluster((FAST, FAST, SLOW), routed=routed)
+    *fast, slow = world.hosts
+    world.write(fast[1], b"other", noise(size))
+    assert copy(world, fast, size) + seconds_until(world, fast, b"other") < line_time(size, SLOW) / 3
+    assert slow.name in diagnoses(world) and slow.name in diagnoses(world, 1)
 
 
 def limited(world: World) -> None:

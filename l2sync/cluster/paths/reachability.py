@@ -82,6 +82,8 @@ class _ReceptionStats:
     answered: int = 0
     """The number of questions to it, and the place among them of the latest that it has answered."""
     flooded_until: int = 0
+    trip: tuple[int, int] | None = None
+    """When the question of its latest answer was sent, and how long the answer took (ns)."""
 
     @property
     def is_well(self) -> bool:
@@ -187,7 +189,7 @@ class Reachability(Component):
         stats = self._reception.get(peer.session)
         if question is None or stats is None or question.session != peer.session:
             return
-        stats.answered = max(stats.answered, question.place)
+        stats.answered, stats.trip = max(stats.answered, question.place), (question.at, now - question.at)
         sent = question.frames - stats.frames
         heard = tally.heard - stats.heard
         if sent >= _JUDGED_FROM:
@@ -255,13 +257,22 @@ class Reachability(Component):
         self._asked_frames, self._ask_at = self._told(), now + (_ASK_SELDOM if self._fine(now) else _ASK_EVERY)
         for place in range(min(_ASKED, len(online))):
             peer = online[(self._turn + place) % len(online)]
-            number = self.cluster_state.next_trial()
             if (stats := self._reception.get(peer.session)) is not None:
                 stats.asked_at, stats.questions = now, stats.questions + 1
-                sent = self.cluster_state.sent_to_all.towards(peer)
-                self._questions[number] = _Question(peer.session, *sent, now, stats.questions)
-            self.cluster_state.emit(Kind.PROBE, Probe(number, ProbePath.UNICAST, Asking.TALLY).pack(), peer)
+            self.ask(peer, now)
         self._turn += _ASKED
+
+    def ask(self, peer: Peer, now: int) -> None:
+        """Ask a peer for its count. The answer also gives `latest_trip`."""
+        number = self.cluster_state.next_trial()
+        if (stats := self._reception.get(peer.session)) is not None:
+            sent = self.cluster_state.sent_to_all.towards(peer)
+            self._questions[number] = _Question(peer.session, *sent, now, stats.questions)
+        self.cluster_state.emit(Kind.PROBE, Probe(number, ProbePath.UNICAST, Asking.TALLY).pack(), peer)
+
+    def latest_trip(self, peer: Peer) -> tuple[int, int] | None:
+        """When the question of a peer's latest count was sent, and how long the answer took (ns)."""
+        return None if (stats := self._reception.get(peer.session)) is None else stats.trip
 
     # --- path probes ------------------------------------------------------------------------------
 

@@ -14,10 +14,12 @@ from l2sync.base.time_units import SECOND
 from l2sync.cluster import FanOut, Peer
 from l2sync.cluster.base.underlay import Underlay
 from l2sync.frames import Repair
+from l2sync.node.api import BatchKey
 from l2sync.node.base.context import Context
 from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import FarPacer, Pacer
 
+from .incoming_batch import IncomingBatch
 from .near_receivers import NearReceivers
 from .outgoing_batch import OutgoingBatch, Pass
 
@@ -30,9 +32,11 @@ _READING = 2
 class BatchPacing:
     """``batches`` are all outgoing batches of this node, in the order of their start."""
 
-    def __init__(self, context: Context, batches: Mapping[int, OutgoingBatch]) -> None:
+    def __init__(
+        self, context: Context, batches: Mapping[int, OutgoingBatch], incoming: Mapping[BatchKey, IncomingBatch]
+    ) -> None:
         self.ctx = context
-        self.receivers = NearReceivers(context)
+        self.receivers = NearReceivers(context, incoming)
         self.near, self.far = self.receivers.pacer, FarPacer()
         self._batches = batches
         self.limit(context.settings.most_rate)

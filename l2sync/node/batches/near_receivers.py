@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
 from l2sync.base.time_units import MS, SECOND
 from l2sync.cluster import FanOut, Peer
 from l2sync.frames import Repair
 from l2sync.frames.ping_extensions import BACKLOGS
+from l2sync.node.api import BatchKey
 from l2sync.node.base.context import Context
 from l2sync.transfer import PacerSettings
 from l2sync.transfer.measuring_pacer import LONG_QUEUE, MeasuringPacer, SlowPacer
 from l2sync.transfer.receiver_rates import ASSUMED_RATE, ReceiverRates, Round
 from l2sync.transfer.route_trial import RouteTrial
 
+from .incoming_batch import IncomingBatch
 from .outgoing_batch import OutgoingBatch
 
 _BRIEF = 20 * MS
@@ -22,6 +24,10 @@ _BRIEF = 20 * MS
 _SLOW_SETTINGS = PacerSettings(least_rate=20_000, burst=8 << 10, loss_margin=0.05)
 """A slow link has a short queue, and each lost frame may be a lock that all wait for."""
 _REVIEW_INTERVAL = 100 * MS
+_SENDING = 2 * SECOND
+"""Another origin is taken to send for so long (ns) after its last content, since other receivers may lack more."""
+_ASKED = 3
+"""So many peers are asked, to find a queue on this node's own link."""
 
 
 class NearReceivers:
@@ -31,8 +37,9 @@ class NearReceivers:
     Invariant: ``slow_pacers`` has the peers of ``rates.slow``.
     """
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, incoming: Mapping[BatchKey, IncomingBatch]) -> None:
         self.ctx = context
+        self._incoming = incoming
         self.rates, self.trial = ReceiverRates(), RouteTrial()
         self.pacer = MeasuringPacer(ignored=self.rates.suspects)
         self.slow_pacers: dict[int, SlowPacer] = {}
@@ -40,6 +47,10 @@ class NearReceivers:
         """For each node in the chains of the latest bulk data, the node before it."""
         self._way = context.cluster.cluster_state.way
         self._review_at = 0
+        self._content_at: dict[int, int] = {}
+        """By origin, when a large batch last made progress here (ns)."""
+        self._origins = 1
+        """The number of nodes that sent bulk data in the latest round, with this one."""
 
     def add(self, peer: int) -> None:
         """A peer is online. It may be faster than those that have set the pace so far."""
@@ -50,6 +61,7 @@ class NearReceivers:
     def remove(self, peer: int) -> None:
         """A peer is offline."""
         self.rates.remove(peer)
+        self._content_at.pop(peer, None)
         self.pacer.forget_speed(peer)
         self._follow_rates()
 
@@ -99,26 +111,51 @@ class NearReceivers:
 
     def _judge(self, peer: int, this: Round, left: int, receivers: Collection[int]) -> bool:
         was_suspect = peer in self.rates.suspects
-        self.rates.judge(peer, this, self._upstreams)
+        self._note_answers(peer)
+        origins_before, self._origins = self._origins, self._count_origins(this.ended)
+        self.rates.judge(peer, this, self._upstreams, self._origins)
+        for other in self._controls(peer):
+            self.ctx.cluster.reachability.ask(other, this.ended)
         if (self.rates.suspects or self.rates.slow.keys() - self.slow_pacers.keys()) and not self._can_chain():
             self.rates.interrupt()
             self.rates.slow.clear()
         if self._follow_rates():
             return True
-        if peer in self.rates.suspects and not was_suspect and not self._upstreams:
-            # Its first losses may have lowered the rate already.
-            self.pacer.rate = min(max(self.pacer.rate, self.rates.proven()), self.pacer.settings.most_rate)
+        is_new_suspect = peer in self.rates.suspects and not was_suspect and not self._upstreams
+        if is_new_suspect or origins_before > 1:
+            # A suspect's first losses may have lowered the rate already. Other origins may lower it to half its share.
+            least = self.rates.proven() / (1 if self._origins == 1 else 2 * self._origins)
+            self.pacer.rate = min(max(self.pacer.rate, least), self.pacer.settings.most_rate)
         if peer not in self.slow_pacers and not self.pacer.is_routed:
             if this.least_queue > LONG_QUEUE and this.ended - this.began < LONG_QUEUE:
                 self.pacer.slow_down(this.rate / max(1 - this.loss, 0.1))
             self._try_routes(peer, this, left, receivers)
         return False
 
+    def _count_origins(self, now: int) -> int:
+        for batch in self._incoming.values():
+            if not batch.is_small:
+                self._content_at[batch.peer] = max(batch.progress_at, self._content_at.get(batch.peer, 0))
+        return 1 + sum(now - at < _SENDING for at in self._content_at.values())
+
+    def _controls(self, peer: int) -> list[Peer]:
+        """The peers whose answers tell whether a receiver's queue is on this node's own link, if that is in doubt."""
+        if not self.rates.doubts_own_link(peer):
+            return []
+        others = (other for other in self.ctx.online() if other.id != peer and not other.far)
+        return sorted(others, key=lambda other: other.id in self.slow_pacers)[:_ASKED]
+
+    def _note_answers(self, peer: int) -> None:
+        for other in self._controls(peer):
+            self.rates.note_trip(other.id, other.rtt_ns)
+            if (answer := self.ctx.cluster.reachability.latest_trip(other)) is not None:
+                self.rates.note_answer(other.id, *answer)
+
     def _try_routes(self, peer: int, this: Round, left: int, receivers: Collection[int]) -> None:
         rate = None
         if self.trial.is_running:
             rate = self.trial.compare(peer, this, receivers, may_end=not self.rates.suspects)
-        elif not self._upstreams and not self.trial.uses_chain:
+        elif not self._upstreams and not self.trial.uses_chain and self._origins == 1:
             rate = self.trial.watch(peer, this, left)
             if rate is not None and not self._can_chain():
                 self.trial, rate = RouteTrial(), None

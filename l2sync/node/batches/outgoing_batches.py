@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 
 from l2sync.base.display_path import display_path
 from l2sync.base.wakeups import Urgency, Wake
@@ -21,7 +22,7 @@ from l2sync.frames import (
     pack_updtree,
 )
 from l2sync.modtree import TreePath
-from l2sync.node.api import ChunksRead, DiskEvent, ReadChunks, Rescan
+from l2sync.node.api import BatchKey, ChunksRead, DiskEvent, ReadChunks, Rescan
 from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
 from l2sync.node.base.frame_output import SendData
@@ -34,7 +35,7 @@ from l2sync.transfer.near_pacer import NearPacer
 from .batch_composer import BatchComposer, NextBatch
 from .batch_pacing import BatchPacing
 from .batch_packing import pieces, pushable
-from .incoming_batch import FEW_ENTRIES
+from .incoming_batch import FEW_ENTRIES, IncomingBatch
 from .orphans import NO_DIRECTORY
 from .outgoing_batch import Lane, OfferState, OutgoingBatch, Pass, Progress
 from .pointer_filter import CATCHING_UP
@@ -53,15 +54,15 @@ _MOST_SERVED = 32
 class OutgoingBatches(Component):
     """All outgoing batches of one node, until each receiver has committed them, is offline or was left behind.
 
-    ``send_data`` seals and sends the data frames of a span.
+    ``send_data`` seals and sends the data frames of a span. ``incoming``: the batches of other nodes.
     """
 
     messages = (Want,)
 
-    def __init__(self, context: Context, send_data: SendData) -> None:
+    def __init__(self, context: Context, send_data: SendData, incoming: Mapping[BatchKey, IncomingBatch]) -> None:
         self.ctx = context
         self.batches: dict[int, OutgoingBatch] = {}
-        self.pacing = BatchPacing(context, self.batches)
+        self.pacing = BatchPacing(context, self.batches, incoming)
         self.sent = Counter[str]()
         """By tree: bytes of content that were sent since the start."""
         self.released_at: dict[str, int] = {}
