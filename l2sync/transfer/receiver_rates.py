@@ -77,8 +77,7 @@ class _Strain:
     rounds: int = 0
     peak: float = 0
     has_loss: bool = False
-    unexplained_at: int | None = None
-    """The end of the first round without a reference; None if the latest had one."""
+    has_reference: bool = False
 
 
 @dataclass(slots=True)
@@ -136,12 +135,12 @@ class ReceiverRates:
     def note_answer(self, peer: int, asked_at: int, trip: int) -> None:
         """Take the round trip of a single frame that went to a peer directly."""
         if (history := self._histories.get(peer)) is not None and trip - history.least_trip < _QUEUE // 2:
-            self._unqueued_at = max(self._unqueued_at, asked_at)
+            self._unqueued_at = max(self._unqueued_at, asked_at + trip)
 
     def doubts_own_link(self, peer: int) -> bool:
         """Whether a receiver is strained without a reference, so that only `note_answer` can show it to be slow."""
         strain = self._histories[peer].strain
-        return strain is not None and strain.unexplained_at is not None and self._unqueued_at < strain.unexplained_at
+        return strain is not None and not strain.has_reference
 
     def least_trip(self, peer: int) -> int:
         """The round trip to a peer without queues."""
@@ -210,7 +209,7 @@ class ReceiverRates:
             return
         strain.rounds, strain.peak = strain.rounds + 1, max(strain.peak, this.rate)
         strain.has_loss |= has_loss
-        strain.unexplained_at = None if references else strain.unexplained_at or this.ended
+        strain.has_reference = bool(references)
         expected = self.expected(peer) / origins  # they share its link, and not evenly
         if strain.peak >= expected * (ALIKE if references and origins == 1 else _UNEXPLAINED):
             return
@@ -219,8 +218,9 @@ class ReceiverRates:
         if origins > 1 and this.queue < _CONTESTED_QUEUE:
             share = 1  # one origin may starve another for a while
         rounds = _STRAINED_ROUNDS - (bool(upstreams) and not strain.has_loss)  # a chain has no common queue
-        history.strain = strain
-        if strain.rounds < rounds or this.ended - strain.began < share * SECOND or self.doubts_own_link(peer):
+        may_be_own_link = not references and self._unqueued_at < this.began
+        if strain.rounds < rounds or this.ended - strain.began < share * SECOND or may_be_own_link:
+            history.strain = strain
             self.suspects.update([peer] if strain.has_loss and origins == 1 else ())
         else:
             self.set_slow(peer, strain.peak)
@@ -230,7 +230,7 @@ class ReceiverRates:
         history = self._histories[peer]
         history.rates.clear()
         history.rates.append(rate)
-        history.congested, history.strain = _STRAINED_ROUNDS, None
+        history.congested = _STRAINED_ROUNDS
         self.slow[peer] = history.peak = rate
 
     def _references(self, peer: int, upstreams: Mapping[int, int | None], now: int) -> list[Round]:
