@@ -16,7 +16,6 @@ from l2sync.base.decoders import json_decoder
 from l2sync.base.display_path import display_path
 
 from .browse import BrowseQuery
-from .diff import DiffQuery
 from .events import SubscribeQuery
 from .gate import GateQuery
 from .history import HistoryQuery
@@ -112,6 +111,17 @@ class TreeHostsQuery(msgspec.Struct, frozen=True, tag="tree_hosts", tag_field="r
     """The answer is a list of the other nodes that have last announced a tree of this name. This one may lack it."""
 
     tree: str
+
+
+class DiffQuery(msgspec.Struct, frozen=True, tag="diff", tag_field="request"):
+    """Compare a path or a tree (None: all trees) with one host (None: with all). The answer is a `DiffReport`.
+
+    Code ``unknown_host``: no other host has that name. Code ``not_found``: no host knows the path.
+    """
+
+    where: Named | None = None
+    host: str | None = None
+    timeout_s: Annotated[float, msgspec.Meta(ge=0, le=600)] = 30.0
 
 
 class WhyQuery(msgspec.Struct, frozen=True, tag="why", tag_field="request"):

@@ -7,7 +7,6 @@ fields that it doesn't know. Times that end in ``since`` are seconds since 1970;
 # Annotations are not postponed: msgspec would compile each of them at every start of `l2sync status`.
 import msgspec
 
-from .diff import Difference
 from .events import Event, Incident
 from .queues import QueueInfo
 
@@ -162,6 +161,35 @@ class SettingDifference(msgspec.Struct, frozen=True):
     nodes: tuple[str, ...] = ()
     run_there: str = ""
     run_here: str = ""
+
+
+class Cause(msgspec.Struct, frozen=True):
+    """Why a difference stays, as the host ``node`` says. ``node`` is empty if it concerns no single host.
+
+    ``code``: paused, held, joining, scanning, failing, in_use, unreadable, receive_only, send_only, locked, transfer,
+    or pending (no host reports an obstacle).
+    """
+
+    code: str = ""
+    text: str = ""
+    node: str = ""
+
+
+class Difference(msgspec.Struct, frozen=True):
+    """A path at which ``hosts`` differ from this host. ``path`` is for people, ``path_base64`` is exact.
+
+    ``how`` has any of content, rights and attributes, or else one of: missing (on the hosts ``missing_on``, with all
+    below it), type, time, changed (in a receive-only tree), unknown (a host has not read it), version (nothing that
+    can be seen on disk).
+    """
+
+    tree: str = ""
+    path: str = ""
+    path_base64: bytes = b""
+    hosts: tuple[str, ...] = ()
+    how: tuple[str, ...] = ()
+    missing_on: tuple[str, ...] = ()
+    causes: tuple[Cause, ...] = ()
 
 
 class RefusalInfo(msgspec.Struct, frozen=True):

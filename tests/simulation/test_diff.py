@@ -28,8 +28,9 @@ from l2sync.node.api import Answer, LockRequest, Request, TreePaused, TreeResume
 from l2sync.node.api.effects import CallReceived
 from l2sync.node.api.events import RulesInForce
 from l2sync.node.queries.diff_side import DiffCall, Listing, Page, Sketch
-from l2sync.schema.diff import DiffQuery, DiffReport
+from l2sync.schema.diff import DiffReport
 from l2sync.schema.named import Named
+from l2sync.schema.requests import DiffQuery
 from l2sync.schema.status import AwayInfo, Status
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host, World

@@ -20,9 +20,10 @@ from l2sync.node.queries.diff_side import CannotCompare, DiffCall, DiffSide, Pag
 from l2sync.node.queries.diff_walk import DiffWalk, merged
 from l2sync.node.queries.path_state import listed
 from l2sync.node.safety.excluded_peers import excluded
-from l2sync.schema.diff import MAX_DIFFERENCES, Difference, DiffQuery, DiffReport, HostResult
+from l2sync.schema.diff import MAX_DIFFERENCES, DiffReport, HostResult
 from l2sync.schema.named import Named
-from l2sync.schema.status import AwayInfo
+from l2sync.schema.requests import DiffQuery
+from l2sync.schema.status import AwayInfo, Difference
 
 from .path_names import PathNames, Refusal
 

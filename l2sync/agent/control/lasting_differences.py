@@ -19,8 +19,7 @@ from l2sync.modtree import ROOT, TreePath
 from l2sync.node.queries.diff_side import IN_TRANSFER
 from l2sync.node.queries.diff_walk import merged
 from l2sync.node.queries.requests import OTHER_VERSION
-from l2sync.schema.diff import Difference
-from l2sync.schema.status import LackInfo, Status, TreeInfo
+from l2sync.schema.status import Difference, LackInfo, Status, TreeInfo
 from l2sync.schema.wording import some_names
 
 from .diff_requests import Outcome

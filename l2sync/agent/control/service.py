@@ -24,7 +24,6 @@ from l2sync.modtree import ROOT, TreePath
 from l2sync.node import api
 from l2sync.schema.browse import BrowseQuery
 from l2sync.schema.check import MAX_AWAY_S, judged
-from l2sync.schema.diff import DiffQuery
 from l2sync.schema.events import EventsTold, SubscribeQuery
 from l2sync.schema.gate import GateQuery
 from l2sync.schema.history import HistoryQuery
@@ -37,6 +36,7 @@ from l2sync.schema.requests import (
     ConflictCopy,
     ConflictsQuery,
     DecideQuery,
+    DiffQuery,
     FlushQuery,
     ForgetQuery,
     HooksQuery,

@@ -15,7 +15,9 @@ from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say, say_json
 from l2sync.cli.base.parameters import Duration
 from l2sync.client.errors import RequestFailed
-from l2sync.schema.diff import Cause, Difference, DiffQuery, DiffReport
+from l2sync.schema.diff import DiffReport
+from l2sync.schema.requests import DiffQuery
+from l2sync.schema.status import Cause, Difference
 from l2sync.schema.wording import some_names
 
 _TROUBLE = Code.TIMEOUT

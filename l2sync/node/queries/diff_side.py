@@ -26,7 +26,8 @@ from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.local_only import face
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.schema.diff import MAX_DIFFERENCES, Cause
+from l2sync.schema.diff import MAX_DIFFERENCES
+from l2sync.schema.status import Cause
 
 MAX_PLACES = 64
 """The most places of one call. They take the callee some tens of ms at worst."""

@@ -21,7 +21,6 @@ from l2sync.cli.status.segments import render_segments
 from l2sync.cli.status.tables import render_status
 from l2sync.modtree import TreePath
 from l2sync.node.tree.deletion_guard import Loss
-from l2sync.schema.diff import Cause, Difference
 from l2sync.schema.events import Event
 from l2sync.schema.overlay import SegmentHost, SegmentInfo, SegmentLink, SegmentsInfo
 from l2sync.schema.queues import QueueInfo
@@ -29,6 +28,8 @@ from l2sync.schema.shown_segments import shown_segments
 from l2sync.schema.status import (
     AttendanceInfo,
     AwayInfo,
+    Cause,
+    Difference,
     HeldInfo,
     LackInfo,
     LockInfo,

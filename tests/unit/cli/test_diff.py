@@ -11,8 +11,9 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from l2sync.schema.diff import Cause, Difference, DiffQuery, DiffReport, HostResult
-from l2sync.schema.requests import success
+from l2sync.schema.diff import DiffReport, HostResult
+from l2sync.schema.requests import DiffQuery, success
+from l2sync.schema.status import Cause, Difference
 
 from .conftest import FakeAgent
 

@@ -22,7 +22,7 @@ import pytest
 import l2sync.cli
 from l2sync.agent.control.path_names import Refusal
 from l2sync.cli.main import run
-from l2sync.schema.diff import Cause, Difference, DiffQuery, DiffReport, HostResult
+from l2sync.schema.diff import DiffReport, HostResult
 from l2sync.schema.quorum import SettingInfo, SettingsInfo
 from l2sync.schema.requests import (
     ChangeRecord,
@@ -30,6 +30,7 @@ from l2sync.schema.requests import (
     ConflictCopy,
     ConflictsQuery,
     DecideQuery,
+    DiffQuery,
     FlushQuery,
     KeptVersion,
     LocalChange,
@@ -50,6 +51,7 @@ from l2sync.schema.requests import (
     failure,
     success,
 )
+from l2sync.schema.status import Cause, Difference
 
 from .conftest import STATUS, FakeAgent
 

@@ -21,7 +21,8 @@ from l2sync.schema.browse import (
     SearchResult,
     SearchText,
 )
-from l2sync.schema.diff import DiffQuery, DiffReport
+from l2sync.schema.diff import DiffReport
+from l2sync.schema.requests import DiffQuery
 
 from .places import Place, TreeName
 
