@@ -18,7 +18,6 @@ from l2sync.base.display_path import display_path
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import name_of, printable, say, say_json
 from l2sync.cli.base.parameters import HomePath
-from l2sync.modtree.exclude_rules import IGNORE_FILE
 from l2sync.schema.wording import amount, date_time
 
 from .socket_unit import is_for_service
@@ -184,7 +183,7 @@ def _notes(found: Preview) -> Iterator[str]:
     if found.partial_source:
         yield f"{printable(found.compared_with)} has only a part of the tree, so hosts that are away may have more."
     arriving = (*found.only_there, *(one.path for one in found.differing))
-    if any(path.rpartition(b"/")[2] == IGNORE_FILE for path in arriving):
+    if any(path.rpartition(b"/")[2] == b".l2syncignore" for path in arriving):
         yield "The other hosts have ignore files that this preview has not read. What they ignore is left as it is."
     if found.changing:
         yield "The tree is changing on the other hosts, so this preview may be out of date."
