@@ -29,6 +29,7 @@ ASSUMED_RATE = PacerSettings().first_rate
 _ROUND_TIME, _ROUND_FRAMES = 50 * MS, 4
 _LOSS, _LOST_FRAMES, _QUEUE = 0.2, 4, 40 * MS
 """So much more than the reference has is a strain: the share and the number of lost frames, or the delay."""
+_HEAVY_LOSS = 0.5
 _CONTESTED_QUEUE = 250 * MS
 """Several origins fill the queue of a fast link too, but it is shorter than this."""
 _STRAINED_ROUNDS = 3
@@ -63,6 +64,10 @@ class Round:
         """Whether it has clearly more loss than another round, or than none."""
         due = self.sent * (1 if other is None else 1 - other.loss)
         return due - self.got > max(_LOSS * due, _LOST_FRAMES - 1)
+
+    def shares_heavy_loss(self, other: Round) -> bool:
+        """Whether both lose most of their frames. Under storm control, what gets through then varies widely."""
+        return other.loss > _HEAVY_LOSS and 1 - self.loss > _UNEXPLAINED * (1 - other.loss)
 
     def queues_more(self, other: Round | None) -> bool:
         """Whether it has clearly more delay than none, or than another round, in which a common queue was shorter."""
@@ -202,6 +207,8 @@ class ReceiverRates:
         if not this.loses_more(None) and not this.queues_more(None):
             return
         references = self._references(peer, upstreams, this.ended)
+        if not upstreams and references and all(map(this.shares_heavy_loss, references)):
+            return
         # A limit on multicast looks like a slow receiver, if there is no other. A trial of unicast tells them apart.
         has_loss = any(map(this.loses_more, references)) if references else bool(upstreams) and this.loses_more(None)
         has_queue = any(map(this.queues_more, references)) if references else this.queues_more(None)
