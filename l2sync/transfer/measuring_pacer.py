@@ -11,14 +11,17 @@ from l2sync.base.bounded_dict import BoundedDict
 from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import Repair
 
-from .pacer import _BATCHES, _MIN_QUANTUM, _Receiver
+from .pacer import _BATCHES, _MIN_QUANTUM, _OUTAGE, _Receiver
 from .routed_pacer import RoutedPacer, _Path
 
 _FIRST_WINDOW = 256 << 10
 """The bytes that may be on their way to a receiver that has yet to show its speed. A slow link queues them, and all
 locks wait behind them. The window is twice what the receiver has reported, once that is more."""
-_REPORTING = 200 * MS
-"""That window holds for so long after a report, or the beginning. A silent receiver has no queue to drain."""
+_FIRST_QUEUE = 100 * MS
+"""It is also at least what the receiver has shown to take in this time."""
+_REPORTING = _OUTAGE
+"""That window holds for so long after a report, or the beginning. A silent receiver has no queue to drain. If the end
+of the window was lost, so long a pause counts as an outage, and not as a low rate."""
 _HOP = 3 * MS
 """About how long a node of a chain collects frames before it passes them on."""
 _TARGET_DELAY, _DRAIN_TIME = 5 * MS, 300 * MS
@@ -130,7 +133,7 @@ class MeasuringPacer(RoutedPacer):
     def _window_left(self, now: int) -> int:
         left = super()._window_left(now)
         for peer, receiver in () if self.is_routed else self._receivers.items():
-            window = max(_FIRST_WINDOW, 2 * self._reported[peer])
+            window = max(_FIRST_WINDOW, 2 * self._reported[peer], int(receiver.delivery_rate * _FIRST_QUEUE / SECOND))
             if window < self.settings.window and now - receiver.heard < _REPORTING and peer not in self._lagging:
                 left = min(left, window - (self.sent_bytes - self._reached(receiver)))
         if self.hops and not self.is_routed:
