@@ -70,6 +70,7 @@ def without_dangling_links(batch: IncomingBatch, entries: Sequence[Entry], withh
     if withheld:
         failed = (path for path in failed if withheld.isdisjoint((path, *ancestors(path))))
     missing = [path for path in failed if (mine := shared.tree.get(path)) is None or mine.deleted]
+    missing = [path for path in missing if not shared.ignored.rules.covers(path, Kind.FILE)]  # it will never come
     incomplete = {place: path for path in missing for place in (path, *ancestors(path)) if place}
     for entry in entries if incomplete else ():
         for target in link_targets(entry.path, entry.target) if entry.kind is Kind.LINK else ():
