@@ -94,6 +94,7 @@ def test_a_tree_that_only_receives_tells_nothing_and_goes_back_to_what_the_other
     assert wait(lambda: r.status() is not None and local(r) == changes), "a restart changes nothing"
     undone = r.ask("restore", str(r.tree / "d/new"))
     assert undone.returncode == 0 and "one local change is undone" in undone.stdout, undone.stderr
+    assert wait(lambda: sum("www" in peer["trees"] for peer in r.status()["peers"]) == 2)
     undone = r.ask("restore", "www")
     assert undone.returncode == 0, undone.stderr
     assert wait(lambda: (r.tree / "d/gone").exists() and local(r) == {}), local(r)
