@@ -36,7 +36,8 @@ class Generation:
     k: int
     chunks: frozenset[int]
     next_symbol: int = 0
-    last_serial: int = -1
+    serials: list[range] = field(default_factory=list)
+    """The serials of its frames, in runs."""
     lacks: dict[int, int] = field(default_factory=dict)
     repair_at: int | None = None
     confirmed: set[int] = field(default_factory=set)
@@ -238,7 +239,7 @@ class BatchSender:
     def _emit(self, generation: Generation, count: int, spans: list[SymbolSpan], first_serial: int) -> int:
         serial = spans[-1].serial + spans[-1].frames if spans else first_serial
         spans += generation.spans(self.batch, count, serial)
-        generation.last_serial = serial + count - 1
+        generation.serials.append(range(serial, serial + count))
         generation.confirmed.clear()
         if generation is self._current and not generation.first_pass:  # a probe may be its last symbol, too
             self._current = None
@@ -286,9 +287,9 @@ class BatchSender:
         self._peers.add(peer)
         self._to_ask.discard(peer)
         lacks = dict(report.lacks)
-        progress = False
+        progress, newest = False, self._newest_seen(report)
         for generation in list(self._open.values()):
-            if generation.first_pass or report.last_serial < generation.last_serial:
+            if generation.first_pass or report.last_serial < generation.serials[-1][-1] or generation.number > newest:
                 continue
             lack = min(lacks.get(generation.number, 0), generation.k)
             if lack:
@@ -305,6 +306,14 @@ class BatchSender:
                 self._close_if_done(generation)
         if progress:
             self._probe_after = _PROBE_FIRST
+
+    def _newest_seen(self, report: Repair) -> int:
+        """The newest generation that a report proves its receiver to know of. It names no losses of newer ones."""
+        newest = max((number for number, _ in report.lacks), default=-1)
+        for generation in reversed(self._open.values()):
+            if generation.number <= newest or any(report.last_serial in run for run in generation.serials):
+                return max(newest, generation.number)
+        return newest
 
     def _close_if_done(self, generation: Generation) -> None:
         # Pushed data has no known receivers yet. It stays open, or the first one to ask would get everything again.

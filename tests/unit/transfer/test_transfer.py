@@ -112,6 +112,12 @@ def test_the_tail_may_be_lost() -> None:
     assert channel.run(lambda number, serial: serial >= 20 and channel.now < SECOND + 300 * MS)
 
 
+def test_a_repair_that_arrives_confirms_no_newer_generation_that_was_lost_whole() -> None:
+    table, data = batch(Random(1).randbytes(100_000), chunk=10_000)
+    channel = Channel(table, data, 1, room=100)
+    assert channel.run(lambda number, serial: (serial == 5 or serial >= 250) and channel.now < SECOND + 15 * MS)
+
+
 def test_what_goes_over_the_wire_does_not_depend_on_the_number_of_receivers() -> None:
     table, data = batch(Random(1).randbytes(600_000))
     sent = []
@@ -163,17 +169,18 @@ def test_a_chunk_is_read_once_for_each_time_that_it_goes_out() -> None:
     assert first == [[0, 1], [2, 3], [4, 5], [6, 7], []], "what comes first need not wait for all that may be at hand"
     for index in range(8):
         origin.supply(index, data[index])
+    serial = 0
     while origin.sendable():
-        origin.next_frames(0, 10_000, 0)
+        serial += len(origin.next_frames(0, 10_000, serial))
     assert origin.needed(1 << 20) == list(range(8, 40)) and origin.needed(1 << 20) == []
     for peer in (5, 6):
-        origin.repair(peer, Repair(1, 1 << 30, 8, ()), 1)
+        origin.repair(peer, Repair(1, serial - 1, 8, ()), 1)
     origin.want(7, [(0, 3)], 2)
     assert origin.needed(1 << 20) == [0, 1, 2, 3], "what all had is read anew for who comes later"
 
 
-def sent_to_one_of_two(content: bytes, room: int) -> BatchSender:
-    """All of a batch was sent to two receivers, and one has it. The request of the other is still on its way."""
+def sent_to_one_of_two(content: bytes, room: int) -> tuple[BatchSender, int]:
+    """A sender whose batch one of two receivers has, and its number of frames. The other's request is on its way."""
     table, data = batch(content)
     origin, serial = BatchSender(1, table, room, audience=(5, 6)), 0
     origin.want(5, [(0, len(table) - 1)], 0)
@@ -181,24 +188,24 @@ def sent_to_one_of_two(content: bytes, room: int) -> BatchSender:
         for index in origin.needed(1 << 20):
             origin.supply(index, data[index])
         serial += len(origin.next_frames(now, 60_000, serial))
-        origin.repair(5, Repair(1, serial, serial, ()), now)
+        origin.repair(5, Repair(1, serial - 1, serial, ()), now)
     assert not origin.unsent
     origin.forget(5)
-    return origin
+    return origin, serial
 
 
 def test_who_asks_late_is_not_sent_again_what_is_on_its_way() -> None:
     """The request of a far receiver takes its time. The near ones may have everything by then."""
-    origin = sent_to_one_of_two(Random(1).randbytes(300_000), ROOM)
+    origin, frames = sent_to_one_of_two(Random(1).randbytes(300_000), ROOM)
     origin.want(6, [(0, 2)], SECOND)
     assert origin.needed(1 << 20) == [] and not origin.unsent
-    origin.repair(6, Repair(1, 1 << 30, 1 << 30, ()), SECOND)
+    origin.repair(6, Repair(1, frames - 1, frames, ()), SECOND)
     assert origin.finished
 
 
 def test_a_receiver_that_has_yet_to_ask_holds_up_nobody() -> None:
     """Only so much is kept for it. It is sent the rest when it asks."""
-    origin = sent_to_one_of_two(Random(1).randbytes(1_500_000), 40)
+    origin, _ = sent_to_one_of_two(Random(1).randbytes(1_500_000), 40)
     origin.want(6, [(0, 14)], SECOND)
     assert 0 < len(origin.needed(1 << 30)) < 15
 
