@@ -17,6 +17,8 @@ from .routed_pacer import RoutedPacer, _Path
 _FIRST_WINDOW = 256 << 10
 """The bytes that may be on their way to a receiver that has yet to show its speed. A slow link queues them, and all
 locks wait behind them. The window is twice what the receiver has reported, once that is more."""
+_FIRST_QUEUE = 100 * MS
+"""The window is also no less than what the receiver has been seen to take in this time."""
 _REPORTING = _OUTAGE
 """That window holds for so long after a report, or the beginning. A silent receiver has no queue to drain. If the end
 of the window was lost, so long a pause counts as an outage, and not as a low rate."""
@@ -131,7 +133,7 @@ class MeasuringPacer(RoutedPacer):
     def _window_left(self, now: int) -> int:
         left = super()._window_left(now)
         for peer, receiver in () if self.is_routed else self._receivers.items():
-            window = max(_FIRST_WINDOW, 2 * self._reported[peer])
+            window = max(_FIRST_WINDOW, 2 * self._reported[peer], int(receiver.delivery_rate * _FIRST_QUEUE / SECOND))
             if window < self.settings.window and now - receiver.heard < _REPORTING and peer not in self._lagging:
                 left = min(left, window - (self.sent_bytes - self._reached(receiver)))
         if self.hops and not self.is_routed:

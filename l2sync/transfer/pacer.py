@@ -39,6 +39,8 @@ _PROBE_AFTER = 500 * MS
 """A closed window lets a frame through this often (ns). If all that was on its way is lost, no report would open it."""
 _OUTAGE = 250 * MS
 """If nothing arrives for so long (ns), that is no congestion."""
+_RECENT_ROUNDS = 3
+"""The rate falls to no less than half of the best delivery in so many rounds. A shorter outage spoils at most two."""
 _LEAST_FRAMES = 8
 """A round with fewer frames tells nothing of losses."""
 _BATCHES = 16
@@ -154,6 +156,7 @@ class Pacer:
     _by_batch: dict[int, _Sent] = field(default_factory=lambda: BoundedDict(_BATCHES))
     _receivers: dict[int, _Receiver] = field(default_factory=dict)
     _losses: deque[float] = field(default_factory=lambda: deque(maxlen=16))
+    _delivered: deque[float] = field(default_factory=lambda: deque(maxlen=_RECENT_ROUNDS))
     _lagging: set[int] = field(default_factory=set)
     _round_at: int = 0
     _round_loss: float = 0.0
@@ -311,7 +314,9 @@ class Pacer:
             return
         self._losses.append(self._round_loss)
         usual = min(self._losses)
-        slower = max(0.95 * self._round_delivered / max(1 - usual, 0.1), self.settings.least_rate)
+        self._delivered.append(self._round_delivered)
+        least = max(min(self.rate, max(self._delivered)) / 2, self.settings.least_rate)
+        slower = max(0.95 * self._round_delivered / max(1 - usual, 0.1), least)
         if self._round_loss > usual + self.settings.loss_margin and not self._blame(self._round_worst, now):
             self.rate = min(slower, self.settings.most_rate)
             self.starting = False

@@ -243,7 +243,7 @@ class ReceiverRates:
     def _references(self, peer: int, upstreams: Mapping[int, int | None], now: int) -> list[Round]:
         others: Iterable[int | None] = [upstreams.get(peer)] if upstreams else self._histories.keys() - self.slow.keys()
         rounds = (self._histories[other].last for other in others if other != peer and other in self._histories)
-        return [one for one in rounds if one is not None and now - one.ended < _RECENT]
+        return [round_ for round_ in rounds if round_ is not None and now - round_.ended < _RECENT]
 
     def expected(self, peer: int) -> float:
         """The rate that the other receivers would get without this one; 0 if there are none."""

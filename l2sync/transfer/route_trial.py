@@ -9,11 +9,13 @@ from collections.abc import Collection, Sequence
 
 from l2sync.base.time_units import MS, SECOND
 
-from .receiver_rates import ASSUMED_RATE, Round
+from .receiver_rates import _HEAVY_LOSS, ASSUMED_RATE, Round
 
 _WATCH_TIME, _TRIAL_TIME, _TRIAL_TIMEOUT = 300 * MS, 150 * MS, 2 * SECOND
 _LOSSY, _LOST_FRAMES, _LOSSLESS = 0.1, 4, 0.05
 _OFFERED_GAIN, _NEEDED_GAIN = 2, 1.5
+_GAP, _RECURRENCE = _WATCH_TIME // 3, 3 * SECOND
+"""Storm control may drop all frames for the rest of each second. A gap that doesn't recur so soon is an outage."""
 _WORTH_A_TRIAL = 2 * SECOND
 """A transfer that ends sooner keeps its route."""
 _FIRST_PAUSE, _MAX_PAUSE = 4 * SECOND, 1024 * SECOND
@@ -34,6 +36,8 @@ class RouteTrial:
         self._rounds: dict[int, list[Round]] = {}
         self._tried_at = self._measured_at = self._retry_at = 0
         self._won_at: int | None = None
+        self._gap_at: dict[int, int] = {}
+        """By receiver, the end of its last gap: a long round in which it lost most frames."""
         self._pause = _FIRST_PAUSE
 
     @property
@@ -51,10 +55,13 @@ class RouteTrial:
 
     def watch(self, peer: int, this: Round, left: int) -> float | None:
         """Take a round of multicast. ``left``: the bytes that are still to be sent."""
+        if self._is_outage(peer, this):
+            self.interrupt()
+            return None
         if not self._add(peer, this, _WATCH_TIME):
             return None
         periods, self._rounds = list(self._rounds.values()), {}
-        lossy = [[one for one in rounds if _is_lossy(one)] for rounds in periods]
+        lossy = [list(filter(_is_lossy, rounds)) for rounds in periods]
         # The mean is too low while the rate grows, and that of the lossy rounds if the switch drops all for a while.
         rate = max(_mean_rate(rounds) for rounds in (*periods, *lossy) if rounds)
         if not all(lossy):
@@ -67,10 +74,10 @@ class RouteTrial:
 
     def compare(self, peer: int, this: Round, receivers: Collection[int], may_end: bool) -> float | None:
         """Take a round of the trial, which waits for a round of each of the ``receivers``."""
-        if not self._add(peer, this, _TRIAL_TIME) or not may_end or any(one not in self._rounds for one in receivers):
+        if not self._add(peer, this, _TRIAL_TIME) or not may_end or not self._rounds.keys() >= set(receivers):
             return None
         for rounds in self._rounds.values():
-            is_lossy = sum(one.got for one in rounds) < (1 - _LOSSLESS) * sum(one.sent for one in rounds)
+            is_lossy = sum(round_.got for round_ in rounds) < (1 - _LOSSLESS) * sum(round_.sent for round_ in rounds)
             if is_lossy or _mean_rate(rounds) < _NEEDED_GAIN * self._rate:
                 return self._fail(this.ended)
         self._won_at, self._pause = this.ended, _FIRST_PAUSE
@@ -84,6 +91,12 @@ class RouteTrial:
             self.uses_chain = False
             return rate
         return None
+
+    def _is_outage(self, peer: int, this: Round) -> bool:
+        if this.loss <= _HEAVY_LOSS or this.ended - this.began < _GAP:
+            return False
+        before, self._gap_at[peer] = self._gap_at.get(peer), this.ended
+        return before is None or this.ended - before > _RECURRENCE
 
     def _fail(self, now: int) -> float:
         self.uses_chain, self._won_at = False, None
@@ -105,4 +118,4 @@ def _is_lossy(this: Round) -> bool:
 
 
 def _mean_rate(rounds: Sequence[Round]) -> float:
-    return sum(one.size for one in rounds) * SECOND / sum(one.ended - one.began for one in rounds)
+    return sum(round_.size for round_ in rounds) * SECOND / sum(round_.ended - round_.began for round_ in rounds)

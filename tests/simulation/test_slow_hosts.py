@@ -11,6 +11,7 @@ from random import Random
 
 import pytest
 
+from l2sync.base.time_units import MS
 from l2sync.cluster.base.underlay import Underlay
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import SECOND, Host, World
@@ -291,6 +292,41 @@ def test_bulk_data_avoids_a_limit_on_multicast_that_allows_bursts(receivers: int
     assert copy(world, world.hosts, size) < line_time(size, FAST) + 1
     assert "broadcast is throttled" in diagnoses(world) and "storm control?" in diagnoses(world)
     assert "web" not in diagnoses(world)
+
+
+@deep
+@pytest.mark.parametrize("receivers", [1, 2])
+def test_bulk_data_avoids_a_switch_that_drops_multicast_for_the_rest_of_each_second(receivers: int) -> None:
+    size, world = 40 * MB, cluster([FAST] * receivers)
+    began = world.now
+    world.write(world.hosts[0], b"large", noise(size))
+    while not all(b"large" in host.disk.files for host in world.hosts):
+        for limit, tenths in (None, 1), (0, 9):
+            world.segment.set_rules(broadcast_limit=limit, multicast_limit=limit)
+            world.run(tenths * SECOND // 10)
+        assert world.now - began < (line_time(size, FAST) + 4) * SECOND
+
+
+@pytest.mark.parametrize(
+    ("receivers", "after_ms", "outage_ms"),
+    [
+        (1, 700, 100),
+        *(
+            pytest.param(receivers, after_ms, outage_ms, marks=deep)
+            for receivers, after_ms in ((1, 60), (2, 160), (2, 700))
+            for outage_ms in (100, 200, 1000)
+        ),
+    ],
+)
+def test_a_transfer_regains_its_rate_after_an_outage(receivers: int, after_ms: int, outage_ms: int) -> None:
+    size, world = 24 * MB, cluster([FAST] * receivers)
+    world.write(world.hosts[0], b"large", noise(size))
+    world.run(after_ms * MS)
+    world.segment.cut([0], range(1, 1 + receivers))
+    world.run(outage_ms * MS)
+    world.segment.heal()
+    assert after_ms / 1000 + seconds_until(world, world.hosts, b"large") < line_time(size, FAST) + 0.8
+    assert "Mbit/s" not in diagnoses(world)
 
 
 @deep
