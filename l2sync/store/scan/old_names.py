@@ -7,7 +7,7 @@ That row and the disk tell all that is needed, also after a restart.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import NamedTuple
 
 from l2sync.base.display_path import display_path
@@ -71,7 +71,7 @@ class OldNames:
             has_news = self._note_failures(directories, found, unnamed, unreadable)
             seen = {path: one for path, (_, one) in reported.items() if path not in self.held} if has_news else {}
             seen |= {one.path: one for one in found.observations}
-            waiting = dict(self._waiting(directories, seen.values())) if self._failing else {}
+            waiting = dict(self._waiting(directories, seen.values(), found.opened)) if self._failing else {}
         self.retracted = frozenset(path for path in waiting if path in reported and path not in self.held)
         kept = {path: new for path, new in self.held.items() if path in unreadable and path not in found.signatures}
         found.unsettled.update(path for path, new in kept.items() if new not in self._failing)
@@ -103,8 +103,10 @@ class OldNames:
             self._failing[path] = new._replace(is_listed=path not in found.unreadable, reason=reason)
         return has_news
 
-    def _waiting(self, directories: Directories, seen: Iterable[Observation]) -> Iterator[tuple[TreePath, _NewName]]:
-        """The deletions that wait, and the observations that would remove a directory above one."""
+    def _waiting(
+        self, directories: Directories, seen: Iterable[Observation], opened_paths: Set[TreePath]
+    ) -> Iterator[tuple[TreePath, _NewName]]:
+        """The deletions that wait, and the observations that would remove or open a directory above one."""
         removals = {one.path: one for one in seen if one.kind is not Kind.DIR}
         if not (gone := [path for path, one in removals.items() if one.deleted]):
             return
@@ -122,7 +124,8 @@ class OldNames:
                         break
         if unlisted := {path: new for path, new in moved.items() if not (new.inode or new.is_listed)}:
             moved |= {path: unlisted[top] for path in gone for top in ancestors(path) if top in unlisted}
-        yield from ((top, new) for path, new in moved.items() for top in ancestors(path) if top in removals)
+        revealing = removals.keys() | opened_paths
+        yield from ((top, new) for path, new in moved.items() for top in ancestors(path) if top in revealing)
         yield from moved.items()
 
     def _is_known(self, new: _NewName) -> bool:
