@@ -440,6 +440,9 @@ class Order(Judge):
         replaced = (act.before for act in own if not same_content(act.before, act.after))
         if self.by_release(file.time, host.number) and any(same_content(old, file.after) for old in replaced):
             return "0.2.0 doesn't wait for a file whose local source its user has changed"
+        above = (act for path in ancestors(file.path) for act in self.record.by_path[path] if act.host == host.number)
+        if self.by_release(file.time, host.number) and any(map(file.is_concurrent, above)):
+            return "0.2.0 confirms a file that it has left out, because its user has changed a directory above"
         return self.record.void.get(file) or self.record.void.get(pointer)
 
 
