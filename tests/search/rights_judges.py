@@ -346,7 +346,9 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
     granted = {act: grants(act.after) - grants(act.before) for act in setters}
     for act in heads:
         # A host whose own change has revoked the same shows no arrival, and may have granted it again on purpose.
-        again = frozenset().union(*(granted[one] for one in setters if one.number > act.number))
+        equal = [other for other in setters if other.host != act.host and other.after == act.after]
+        later = (other for other in setters if other.number > act.number or any(map(other.follows, equal)))
+        again = frozenset().union(*(granted[other] for other in later))
         yield not found & revoked[act] & grants(base.after) - again, f"is {state}, against {act}", None
         if not any(revoked.values()) and not any(map(_denies, setters)):
             yield granted[act] <= found, f"is {state}, without the grant of {act}", None
