@@ -81,6 +81,7 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
 
     A third user may write to a directory above, so he may have made the replacement for that purpose (decision 47).
     0.2.0 reports a ``chown`` as it does a replacement, and so does a host whose disk has been replaced since.
+    A host without its state can't tell the cluster's owner from that of a replacement.
     """
     record, view = world.record, world.record.disks[host.number].view
     if (here := view.get(path)) is None or here.kind != "dir":
@@ -94,7 +95,9 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     made = [act for act in theirs if not act.in_place or act in unproven]
     made = [act for act in made if any(_leads_to(act, one) for one in takeovers)]
     writes = (act for below in _files_at(view, [path]) for act in record.by_path[below] if act.host == host.number)
-    return is_unguarded and any(write.is_concurrent(act) for write in writes for act in made)
+    reclaims = (act for act in record.by_path[path] if act.host == host.number and act.is_of_rights)
+    is_overruled = bool(takeovers) and host.in_doubt and any(act in record.void for act in reclaims)
+    return is_unguarded and (is_overruled or any(write.is_concurrent(act) for write in writes for act in made))
 
 
 def _entrants(directory: State) -> set[int]:
