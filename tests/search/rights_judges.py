@@ -411,6 +411,8 @@ class Disclosure(Judge):
             return "the owner of a file that the opener could not know is not locked out"
         if host.joining and any(self._is_unscanned(host, act) for act in self.record.by_path[path]):
             return "a joining host's write that no scan has seen yet counts as concurrent with the opening"
+        if self._follows_forgotten_closing(host, path, gained):
+            return "a host without its state can't tell that its file follows another host's closing"
         if path in host.open_paths() and state not in self._heads_at(path):
             return "a file that is open on the receiver holds up no opening"
         if self._is_handed_over(host, path, gained):
@@ -424,6 +426,15 @@ class Disclosure(Judge):
         if not host.excludes(path) and self._both_take_effect(host, path):
             return "a directory's new rights and a concurrent change in it both take effect"
         return None
+
+    def _follows_forgotten_closing(self, host: Host, path: str, gained: set[int]) -> bool:
+        """Whether a new disk was copied with a closing that is still on its way here, and a file was written in it."""
+        world, arrived, acts = self.world, self.record.disks[host.number].arrived, self.record.by_path
+        writes = [act for act in acts[path] if world.troubled(world.hosts[act.host], act.time - _JOINING, "replaced")]
+        above = [act for directory in ancestors(path) for act in acts[directory] if act.after is not None]
+        coming = {(act.path, act.after) for act in above if act.is_of_rights and not arrived & act.bit}
+        copied = (act for act in above if act in self.record.void and (act.path, act.after) in coming)
+        return any(write.follows(act) and gained.isdisjoint(admitted(act.after)) for act in copied for write in writes)
 
     def _is_unscanned(self, host: Host, act: Act) -> bool:
         """Whether an act is a host's own, from the last moments, and after its agent's first scan."""
