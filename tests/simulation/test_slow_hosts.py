@@ -268,7 +268,7 @@ def seconds_without_blame(world: World, writers: Sequence[Host], size: int) -> f
 )
 def test_hosts_that_write_at_once_blame_no_receiver(hosts: int, writers: int, queue: int, routed: bool) -> None:
     world = cluster([FAST] * (hosts - 1), queue, routed)
-    assert seconds_without_blame(world, world.hosts[:writers], 12 * MB) < 2.5 * line_time(writers * 12 * MB, FAST)
+    assert seconds_without_blame(world, world.hosts[:writers], 12 * MB) < 1.8 * line_time(writers * 12 * MB, FAST)
 
 
 @deep
