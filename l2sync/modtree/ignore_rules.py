@@ -20,12 +20,17 @@ class IgnoreRules:
     """An immutable set of ignore rules. It is false as a whole if it can ignore nothing. Any thread.
 
     ``texts``: the patterns by the directory to which they apply. ``rules_in`` has them compiled, for what is directly
-    in a directory. ``exempt``: paths that no pattern matches.
+    in a directory. ``exempt``: paths that no pattern matches. ``is_provisional``: some patterns are about to end.
     """
 
     def __init__(
-        self, texts: Mapping[TreePath, bytes], rules_in: Callable[[TreePath], Rules], exempt: Container[TreePath] = ()
+        self,
+        texts: Mapping[TreePath, bytes],
+        rules_in: Callable[[TreePath], Rules],
+        exempt: Container[TreePath] = (),
+        is_provisional: bool = False,
     ) -> None:
+        self.is_provisional = is_provisional
         self._texts, self._rules_in, self._exempt = texts, rules_in, exempt
         self._literals = _literals_of_all(set(texts.values()))
         self._find = finder_of(self._literals) if self._literals and all(self._literals) else None

@@ -634,6 +634,8 @@ def run_commit(
     targets, ignored = without_ignored(rules := store.ignore_rules.in_force(), targets)
     result = store.commit(key, targets, last)
     result.changed += ignored
+    if removals := store.ignore_rules.removals:
+        removals.note_deleted(entry.path for entry in result.applied if entry.deleted)
     if not rules or not (lingering := lingering_targets(targets, result)):
         return result, ()
     second = store.commit((key[0], 0), lingering)  # the batch may have ended

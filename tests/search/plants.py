@@ -141,7 +141,7 @@ PLANTS = {
                 "if path != ROOT and self._ignore(path, kind_of(",
                 "if False and (path, kind_of(",
             ),
-            Edit("l2sync/node/tree/shared_tree.py", "self.ignored.note_scanned(made.paths)", "pass"),
+            Edit("l2sync/node/tree/shared_tree.py", "self.ignored.note_scanned(made.paths)", "False"),
         ),
         needs_rules=True,
     ),

@@ -298,3 +298,31 @@ def test_a_new_rule_keeps_the_history_and_causes_no_event(site: Site) -> None:
     site.rest()
     assert index.row(TreePath(b".env")) is None and index.row(TreePath(b"app/cache/page")) is None
     assert (index.execute("SELECT * FROM undo_log").fetchall(), index.outbox.last) == before
+
+
+@pytest.mark.parametrize("by_approval", [True, False])
+def test_a_deleted_directory_that_stays_keeps_the_patterns_of_its_ignore_file(site: Site, by_approval: bool) -> None:
+    site.put(0, "app/.l2syncignore", "own\n")
+    site.rest()
+    for number in range(3):
+        site.put(number, "app/cache/own", f"of {number}")
+    site.rest()
+    site.remove(0, "app")
+    for _ in range(2):
+        site.rest()
+        assert site.texts("app/cache/own") == [None, "of 1", "of 2"] and not (site.disks[0].root / "app").exists()
+        site.kill(site.hosts[1])
+        site.start(site.hosts[1])
+    site.remove(2, "app")
+    site.put(0, "app/code", "new")
+    site.rest()
+    assert site.texts("app/cache/own") == [None, "of 1", None]
+    (warning,) = (store := site.disks[1].store).warnings
+    assert "deleted with its directory" in warning
+    if by_approval:
+        assert store.ignore_rules.approve_deletion(TreePath(b"app/.l2syncignore"))
+    else:
+        site.put(0, "app/.l2syncignore", "other\n")
+    site.rest()
+    assert not store.warnings
+    assert site.texts("app/cache/own") == ["of 1"] * 3

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 import outcome
 import trio
@@ -16,6 +17,7 @@ from l2sync.agent.scheduler.scheduler import Scheduler
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, TreePath
+from l2sync.modtree.exclude_rules import IGNORE_FILE
 from l2sync.modtree.ignore_rules import IgnoreRules
 from l2sync.node import api
 from l2sync.node.api.events import RulesInForce
@@ -29,6 +31,19 @@ from .worker import Order
 
 AfterEvents = Callable[[Callable[[], None]], None]
 """Calls its argument when the watcher has reported all events up to now."""
+_REMOVAL_DELAY = 3 * SECOND
+"""How long an ignore file has to lack a pattern before that ends."""
+_ANY_PATH = (TreePath(IGNORE_FILE),)
+"""What is scanned to end such patterns. Each scan reads the ignore files that are due."""
+
+
+class _Scanned(NamedTuple):
+    """A scan's report, and what else the tree's thread knows after it. ``removals``: `RemovalDelay.remaining_ns`."""
+
+    report: ScanReport
+    adopted: tuple[Entry, ...]
+    rules: IgnoreRules | None
+    removals: list[int]
 
 
 class TreeScans:
@@ -49,6 +64,11 @@ class TreeScans:
         self._jobs, self._store, self._being_sent, self._clock = jobs, jobs.store, being_sent, clock
         self._store.hashing.background.subscribe(partial(jobs.worker.call_in_loop, self._hashed))
         self._forecaster = Forecaster(jobs, scheduler, clock)
+        self._store.ignore_rules.removals.delay_ns = _REMOVAL_DELAY
+        self._removals_at: list[int] = []
+        """When the removed ignore patterns end, by the last scan."""
+        self._next_removal: int | None = None
+        """The first of those times, until a scan is asked for."""
         self._acting = False
         self._timer = trio.CancelScope()
         self._carried: list[str] = []
@@ -71,10 +91,21 @@ class TreeScans:
         self.scheduler.request(paths, done, unlisted=unlisted)
         self.act()
 
+    async def await_removals(self) -> bool:
+        """Wait until the removed ignore patterns can end, and make a scan pending. Returns whether there are any."""
+        if not self._removals_at:
+            return False
+        await trio.sleep(max(0, max(self._removals_at) - self._clock()) / SECOND)
+        self.scheduler.pending.report(_ANY_PATH, self._clock())
+        return True
+
     def act(self) -> None:
         """Carry out the scheduler's effects. An effect may cause further inputs."""
         if self._acting:
             return
+        if self._next_removal is not None and self._next_removal <= self._clock():
+            self._next_removal = None
+            self.scheduler.pending.report(_ANY_PATH, self._clock())
         self._acting = True
         try:
             while effects := self.scheduler.advance(self._clock()):
@@ -88,7 +119,7 @@ class TreeScans:
     def set_timer(self) -> None:
         """Have `act` called at the scheduler's deadline."""
         now = self._clock()
-        deadline = earliest([self.scheduler.next_deadline(now), self._forecaster.deadline])
+        deadline = earliest([self.scheduler.next_deadline(now), self._forecaster.deadline, self._next_removal])
         self._timer.deadline = math.inf if deadline is None else trio.current_time() + (deadline - now) / SECOND
 
     def _carry_out(self, effect: Effect) -> None:
@@ -104,17 +135,20 @@ class TreeScans:
             case api.Observed():
                 self._jobs.report(effect)
 
-    def _scan(self, request: ScanRequest) -> tuple[ScanReport, tuple[Entry, ...], IgnoreRules | None]:
-        return self.run_scan(request), self._store.take_adopted(), self._store.ignore_rules.take_news(request.paths)
+    def _scan(self, request: ScanRequest) -> _Scanned:
+        report, adopted, ignore = self.run_scan(request), self._store.take_adopted(), self._store.ignore_rules
+        return _Scanned(report, adopted, ignore.take_news(request.paths), ignore.removals.remaining_ns())
 
-    def _scanned(self, result: outcome.Outcome[tuple[ScanReport, tuple[Entry, ...], IgnoreRules | None]]) -> None:
+    def _scanned(self, result: outcome.Outcome[_Scanned]) -> None:
         report: ScanReport | Exception
         try:
-            report, adopted, rules = result.unwrap()
+            report, adopted, rules, removals = result.unwrap()
         except Exception as error:
             report = error
             self._jobs.failed("scan", error)
         else:
+            self._removals_at = [self._clock() + remaining for remaining in removals]
+            self._next_removal = min(self._removals_at, default=None)
             if rules is not None:
                 self._jobs.report(RulesInForce(self._jobs.name, rules))
             if adopted:

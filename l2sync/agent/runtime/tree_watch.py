@@ -187,6 +187,8 @@ class TreeWatch:
             if paths is None or paths:
                 await self.scan(paths)
         await self._wait(lambda done: self.scheduler.flush(done, self._clock()))
+        if await self._scans.await_removals():
+            await self._wait(lambda done: self.scheduler.flush(done, self._clock()))
 
     async def _hear_all(self) -> int:
         """Make all changes up to now pending, or scan them; returns the number of differences. Raises as `see_all`."""

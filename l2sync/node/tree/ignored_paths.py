@@ -45,23 +45,29 @@ class IgnoredPaths:
         """How often placeholders may have been added or dropped."""
         self._tree = tree
         self._padded: PaddedTree | None = None
-        self._are_rules_outdated = False
+        self._are_rules_outdated = self._have_rules_changed = False
 
     # --- rules ------------------------------------------------------------------------------------
 
     def set_rules(self, rules: IgnoreRules) -> bool:
         """Take the rules that a scan has found in force. Returns whether they have changed."""
         changed = rules.differences(self.rules)
-        self.rules, self._are_rules_outdated = rules, False
+        self.rules, self._are_rules_outdated = rules, rules.is_provisional
         for top in changed:
             self.unchecked.update(rules.candidates_in(self._tree, top))
-        if changed:
+        self._have_rules_changed |= bool(changed)
+        if changed or rules.is_provisional:
             self._drop_placeholders()
         return bool(changed)
 
-    def note_scanned(self, paths: Sequence[TreePath]) -> None:
-        """These paths have got new versions. Their scan may be older than the rules."""
+    def note_scanned(self, paths: Sequence[TreePath]) -> bool:
+        """These paths have got new versions. Their scan may be older than the rules.
+
+        Returns whether they come with a change of the rules, which peers may have yet to make.
+        """
         self.unchecked |= self.rules.candidates(paths)
+        have_changed, self._have_rules_changed = self._have_rules_changed, False
+        return have_changed or bool(_ignore_files(paths))
 
     def note_committed(self, paths: Sequence[TreePath]) -> None:
         """A commit has changed these paths.
@@ -71,7 +77,7 @@ class IgnoredPaths:
         if not self.rules:
             return
         self.unchecked |= self.rules.candidates(paths)
-        if files := ignore_files(paths):
+        if files := _ignore_files(paths):
             self.arrived_files.update(files)
             self._are_rules_outdated = True
             self._drop_placeholders()
@@ -191,6 +197,6 @@ class IgnoredPaths:
         return (f"{names}: deleted on another host, and kept here for its ignored files; remove it if they can go",)
 
 
-def ignore_files(paths: Sequence[TreePath]) -> list[TreePath]:
+def _ignore_files(paths: Sequence[TreePath]) -> list[TreePath]:
     """Those of the paths that have the name of an ignore file."""
     return [path for path in paths if name(path) == IGNORE_FILE] if IGNORE_FILE in b"\0".join(paths) else []

@@ -48,7 +48,7 @@ from .deletion_guard import DeletionGuard
 from .delta_bases import DeltaBases
 from .first_merge import FirstMerge
 from .holds import Holds
-from .ignored_paths import IgnoredPaths, ignore_files
+from .ignored_paths import IgnoredPaths
 from .local_only import LocalOnly
 from .path_failures import PathFailures
 from .peer_parts import PeerParts
@@ -299,8 +299,7 @@ class SharedTree:
         if made:
             if self.replication_log is not None:
                 self.replication_log.append(made)
-            self.ignored.note_scanned(made.paths)
-            if ignore_files(made.paths):  # a peer may confirm a batch by its former rules
+            if self.ignored.note_scanned(made.paths):  # a peer may confirm a batch by its former rules
                 self.peers_in_sync.clear()
             self.changed_at = now
             if len(made) <= _FEW and self.scanned:

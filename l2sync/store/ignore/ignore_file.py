@@ -11,9 +11,11 @@ import base64
 import errno
 import os
 import stat
+from collections.abc import Callable
 from typing import Literal, Protocol
 
 from l2sync.base.text import to_utf8
+from l2sync.modtree import Entry, TreePath
 from l2sync.modtree.exclude_rules import IGNORE_FILE
 from l2sync.modtree.patterns import exceeds_limits
 from l2sync.store.fs.chunker import READ
@@ -35,6 +37,8 @@ _FIRST_RELEASE_LONGEST = 1 << 20
 """The bytes of the file that 0.1.0 read."""
 _HOLD_ALL = b"# unknown patterns\n*\n"
 """Stands for stored patterns that are damaged, or are of 0.1.0 and beyond the limits: they may name any file."""
+_ORPHANED = b"\n# l2sync: deleted with its directory\n"
+"""Ends the stored patterns of a file whose directory was deleted elsewhere, and has stayed here."""
 
 
 class Memory(Protocol):
@@ -44,13 +48,15 @@ class Memory(Protocol):
 
     def set_meta(self, key: str, value: str) -> None: ...
 
+    def entry(self, path: TreePath) -> Entry | None: ...
+
 
 class NotObeyed(Exception):
     """The file doesn't count as it is now. The text says why."""
 
 
 class _Missing(NotObeyed):
-    """The file is gone, and users other than root could have removed it."""
+    """The file is gone, and users other than root could have removed it, or it was deleted with its directory."""
 
 
 class IgnoreFile:
@@ -75,17 +81,26 @@ class IgnoreFile:
         self._is_deletion_approved = self._is_missing
         return self._is_missing
 
-    def refresh(self, directory: int) -> bool:
+    def orphan(self) -> None:
+        """Keep the patterns although the file is missing, until there is another or `approve_deletion` is called."""
+        if self.text and not self.text.endswith(_ORPHANED):
+            self.text += _ORPHANED
+
+    def refresh(self, directory: int, delayed: Callable[[bytes, bytes | None], bytes] | None = None) -> bool:
         """Read the file again from its open directory. Returns whether other patterns are in force than before.
+
+        ``delayed``: `RemovalDelay.text_in_force` for this directory.
 
         While another process has a lease on the file, its last patterns stay in force. Raises BlockingIOError if it has
         none yet, OSError if the file of 0.1.0 can't be read now, and what the memory raises.
         """
         if self._fresh and self._memory is not None and self._memory.meta(FIRST_RELEASE):
             self._inherit(directory, self._memory)
+        # Patterns that are lost, or whose deletion an administrator has confirmed, need no delay.
+        old = b"" if self.is_unknown or self._is_deletion_approved else self.text
         try:
             text = b"" if self._obeyed == "none" else self._read(directory)
-            if self.text == _HOLD_ALL and exceeds_limits(text):
+            if self.text == _HOLD_ALL and exceeds_limits(text or b""):
                 raise NotObeyed("its patterns are too many or too long (shorten it)")
         except BlockingIOError:
             if self._fresh and not self.text:
@@ -101,6 +116,7 @@ class IgnoreFile:
         finally:
             self._is_deletion_approved = False
         self.trouble, self._is_missing = None, False
+        text = (text or b"") if delayed is None else delayed(old, text)
         if text == self.text and not self._fresh:
             return False
         if self._memory is not None and self._memory.meta(_KEY) != (packed := base64.b64encode(text).decode()):
@@ -127,7 +143,8 @@ class IgnoreFile:
         memory.set_meta(_KEY, base64.b64encode(text).decode())
         self.text = text
 
-    def _read(self, directory: int) -> bytes:
+    def _read(self, directory: int) -> bytes | None:
+        """The file's text; None if it is missing."""
         try:
             self._check(stat_beneath(directory, FILE))  # a file that doesn't count isn't opened: it may have a lease
             with opened(open_beneath(directory, FILE, READ)) as fd:
@@ -135,7 +152,8 @@ class IgnoreFile:
                 with open(fd, "rb", closefd=False) as file:
                     text = file.read(LONGEST + 1)
         except FileNotFoundError:
-            return self._absent(directory)
+            self._check_absence(directory)
+            return None
         except BlockingIOError:
             raise
         except OSError as error:
@@ -156,14 +174,17 @@ class IgnoreFile:
         if self._obeyed == "root" and (why := _writable_by_others(status)) is not None:
             raise NotObeyed(f"{why} (chown root, chmod go-w, or l2sync config set tree.NAME.ignore_file any)")
 
-    def _absent(self, directory: int) -> bytes:
-        """Handle a missing file. It means that there are no patterns, if only root can have removed it."""
+    def _check_absence(self, directory: int) -> None:
+        """Raise NotObeyed if the patterns of a missing file are to stay in force."""
+        if self.text.endswith(_ORPHANED) and not self._is_deletion_approved:
+            raise _Missing(
+                "it was deleted with its directory, which is back (to confirm: l2sync approve with its path)"
+            )
         is_guarded = self.text and self._obeyed == "root" and not self._is_deletion_approved
         if is_guarded and _writable_by_others(os.fstat(directory)) is not None:
             raise _Missing(
                 "it is gone, and users other than root could have removed it (to confirm: l2sync approve with its path)"
             )
-        return b""
 
 
 def _writable_by_others(status: os.stat_result) -> str | None:

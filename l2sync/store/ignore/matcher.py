@@ -7,7 +7,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 
 from l2sync.modtree import PRIVATE, ROOT, TreePath, ancestors, is_too_long, name, parent
 from l2sync.modtree.exclude_rules import ExcludeRules
@@ -21,6 +21,7 @@ from l2sync.store.fs.tree_root import Beneath
 
 from .ignore_file import FILE, IgnoreFile, Memory, Obeyed
 from .nested_files import Above, NestedIgnoreFiles
+from .removal_delay import RemovalDelay
 
 _MOST_WARNINGS = 10
 _FILE_NAME = os.fsdecode(FILE)
@@ -49,14 +50,16 @@ class IgnoreMatcher:
         self.exclude = ExcludeRules(exclude)
         """The paths that this host does without. They count as ignored, and are never expendable."""
         self._memory = memory
+        self.removals = RemovalDelay()
+        """The files whose removed patterns still apply."""
         self.private: frozenset[TreePath] = frozenset()
         """The agent's private directories on file systems that are mounted within the tree."""
         self.warnings: tuple[str, ...] = ()
         """Warnings for people: lines that are skipped, and files that don't count."""
         self.met = False
         """Whether a scanned directory had other patterns than were known. The reader resets it."""
-        self._frozen: tuple[int, IgnoreRules] | None = None
-        """The last result of `in_force`, with the revision of the nested files."""
+        self._frozen: tuple[tuple[int, bool], IgnoreRules] | None = None
+        """The last result of `in_force`, with the revision of the nested files, and whether a removal waited."""
         self._reported: IgnoreRules | None = None
         self.configure(patterns, obeyed, withheld)
 
@@ -68,7 +71,7 @@ class IgnoreMatcher:
         self._withheld = withheld
         self._configured, self._misconfigured = read_patterns(b"\n".join(map(os.fsencode, patterns)))
         self._file = IgnoreFile(obeyed, self._memory)
-        self._nested = NestedIgnoreFiles(obeyed, self._memory, self._roots)
+        self._nested = NestedIgnoreFiles(obeyed, self._memory, self.removals, self._roots)
         self._anybodys = obeyed == "any"
         self._compile()
         self._warn()
@@ -80,9 +83,9 @@ class IgnoreMatcher:
         can't be read, or don't count, change nothing. Raises sqlite3.Error, and as `IgnoreFile.refresh` does for
         the root's file.
         """
-        text = self._file.text
+        text, due = self._file.text, self.removals.due()
         try:
-            changed = self._file.refresh(beneath.fd)
+            changed = self._file.refresh(beneath.fd, partial(self.removals.text_in_force, ROOT))
         except BlockingIOError:
             if self._memory is not None:  # else no scan follows
                 raise
@@ -92,7 +95,8 @@ class IgnoreMatcher:
         if paths is None:
             places = self._nested.places
         else:
-            places = sorted({parent(path) for path in paths if path.endswith(FILE) and name(path) == FILE} - {ROOT})
+            named = {parent(path) for path in paths if path.endswith(FILE) and name(path) == FILE}
+            places = sorted((named | due) - {ROOT})
         hidden: dict[TreePath, bool] = {ROOT: False}
         for place in places:
             for directory in reversed((place, *ancestors(place))):
@@ -100,6 +104,8 @@ class IgnoreMatcher:
                     hidden[directory] = hidden[parent(directory)] or self(directory, True)
             if not hidden[place]:
                 changed |= self._read_in(place, beneath)
+        for place in due & self.removals.due() if due else ():  # its file doesn't count now, or can't be read
+            self.removals.forget(place)
         self._nested.remember()
         self._warn()
         return changed
@@ -111,12 +117,15 @@ class IgnoreMatcher:
         """
         if self._file.is_unknown:
             return NO_RULES
-        if self._frozen is None or self._frozen[0] != self._nested.revision:
+        state = self._nested.revision, bool(self.removals)
+        if self._frozen is None or self._frozen[0] != state:
             (texts, above), rules_of = self._nested.frozen(), self._set
             if lines := [one.line for one in self._alone.patterns]:
                 texts[ROOT] = b"\n".join(lines)
-            rules = IgnoreRules(texts, lambda directory: rules_of(above(directory)), self._withheld)
-            self._frozen = self._nested.revision, rules
+            rules = IgnoreRules(
+                texts, lambda directory: rules_of(above(directory)), self._withheld, bool(self.removals)
+            )
+            self._frozen = state, rules
         return self._frozen[1]
 
     def take_news(self, scanned: Collection[TreePath] | None) -> IgnoreRules | None:
@@ -132,10 +141,12 @@ class IgnoreMatcher:
         is_missing = self._file.approve_deletion() if path == FILE else self._nested.approve_deletion(parent(path))
         return "its patterns no longer apply on this host" if is_missing else None
 
-    def forget(self, deleted: Iterable[TreePath]) -> None:
+    def forget(self, deleted: Collection[TreePath]) -> None:
         """These paths are gone, and with them their ignore files. Else those would apply to what peers put there."""
+        self.removals.note_deleted(deleted)
         for path in deleted if self._nested.any_patterns else ():
             self._nested.forget(path)
+            self.removals.forget(path)
 
     def remember(self) -> None:
         """Store the patterns that a scan has found, and update the warnings. Raises sqlite3.Error."""
@@ -148,6 +159,7 @@ class IgnoreMatcher:
         except OSError as error:
             if error.errno in NOT_THERE:
                 self._nested.forget(place)
+                self.removals.forget(place)
             return False
         with opened(directory), suppress(BlockingIOError):  # the file's own scan is deferred, and comes here again
             return self.meet(place, directory)

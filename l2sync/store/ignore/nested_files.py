@@ -20,6 +20,7 @@ from l2sync.modtree.patterns import MOST_BYTES, read_patterns
 from l2sync.native.batch_loops import are_missing
 
 from .ignore_file import FILE, IgnoreFile, Memory, Obeyed
+from .removal_delay import RemovalDelay
 
 _KEY = "ignore_files"
 MAX_TEXT = 4 << 20
@@ -35,7 +36,10 @@ Above = tuple[tuple[TreePath, bytes], ...]
 class NestedIgnoreFiles:
     """The patterns in force of all nested ignore files. ``memory``: where they are stored; None: nowhere."""
 
-    def __init__(self, obeyed: Obeyed, memory: Memory | None, roots: Sequence[str] = ()) -> None:
+    def __init__(
+        self, obeyed: Obeyed, memory: Memory | None, removals: RemovalDelay, roots: Sequence[str] = ()
+    ) -> None:
+        self._removals = removals
         self._roots = roots
         self._obeyed = obeyed
         self._memory = memory
@@ -88,7 +92,13 @@ class NestedIgnoreFiles:
                 return False
             file = IgnoreFile(self._obeyed)
         before, trouble = file.text, self.troubles.get(place)
-        file.refresh(directory)
+        is_leftover = bool(before) and not _there(directory) and self._lingers(place)
+        if is_leftover:
+            file.orphan()
+            self._removals.forget(place)
+        file.refresh(directory, partial(self._removals.text_in_force, place))
+        if is_leftover:
+            file.trouble = None  # the status names the directory
         if file.text == before and file.trouble == trouble and place in self._files:
             return False
         self.forget(place)
@@ -98,6 +108,9 @@ class NestedIgnoreFiles:
         if file.text or (file.trouble is not None and len(self.troubles) < _MOST_TROUBLES):
             self._put(place, file)
         return file.text != before
+
+    def _lingers(self, place: TreePath) -> bool:
+        return self._memory is not None and (entry := self._memory.entry(place)) is not None and entry.lingers
 
     def _put(self, place: TreePath, file: IgnoreFile) -> None:
         self._files[place] = file
