@@ -326,3 +326,23 @@ def test_a_deleted_directory_that_stays_keeps_the_patterns_of_its_ignore_file(si
     site.rest()
     assert not store.warnings
     assert site.texts("app/cache/own") == ["of 1"] * 3
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_change_of_an_ignored_file_does_not_revive_its_deleted_directory(site: Site, is_running: bool) -> None:
+    site.ignore(0, "*.log")
+    site.put(0, "app/cache/a.log", "a")
+    site.rest()
+    site.remove(1, "app")
+    site.rest()
+    if not is_running:
+        site.kill(site.hosts[0])
+    for path in ("app/b.log", "app/cache/b.log"):
+        (site.disks[0].root / path).write_text("b")
+    if not is_running:
+        site.start(site.hosts[0])
+    site.rest()
+    assert [(disk.root / "app").exists() for disk in site.disks] == [True, False, False]
+    site.put(0, "app/cache/new", "new")
+    site.rest()
+    assert site.texts("app/cache/new") == ["new"] * 3

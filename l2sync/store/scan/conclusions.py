@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import errno
+import os
 from collections.abc import Mapping
 from contextlib import suppress
 from itertools import chain
 from operator import attrgetter
 
-from msgspec.structs import astuple
+from msgspec.structs import astuple, replace
 
-from l2sync.modtree import Kind, Observation, TreePath, ancestors, name
+from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, child_path, name
 from l2sync.modtree.rights_version import ChangedInPlace, rights
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.holdings import is_same_inode
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.openat import NOT_THERE, Swapped
+from l2sync.store.fs.openat import DIRECTORY, NOT_THERE, Swapped
 from l2sync.store.fs.stat import signed_identity
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 
 from .hard_links import Sighting
@@ -35,7 +38,8 @@ class Conclusions:
     together with all that is in it, so that no other host shows them a file that is already gone here.
     """
 
-    def __init__(self, beneath: Beneath, index: Index, options: ScanOptions) -> None:
+    def __init__(self, beneath: Beneath, index: Index, ignore: IgnoreMatcher, options: ScanOptions) -> None:
+        self._ignore = ignore
         self._beneath = beneath
         self._index = index
         self._ahead, self._discarded = options.ahead, options.discarded
@@ -65,7 +69,7 @@ class Conclusions:
         """Report what stands at a path, if it isn't what the index has."""
         seen, sig, before = sighting.seen, sighting.signature, sighting.before
         self.concluded.add(seen.path)
-        same = before is not None and before.same_state(seen)
+        same = before is not None and (before.same_state(seen) or self._is_leftover_with_new_time(seen, before))
         if same and self._is_rename_target(sighting):
             rewritten_paths(self.found).add(seen.path)
         elif same and not self.reported_otherwise(seen.path):
@@ -74,6 +78,18 @@ class Conclusions:
         elif before is not None and rights(before) != rights(seen) and self._has_kept_inode(sighting, before):
             seen = ChangedInPlace(*astuple(seen))
         self.conclude_new({seen.path: (sig, seen)})
+
+    def _is_leftover_with_new_time(self, seen: Observation, before: Entry) -> bool:
+        """Whether only ignored files have changed a deleted directory. A version of it would undo the deletion."""
+        if not (before.lingers and before.same_state(replace(seen, mtime_ns=before.mtime_ns))):
+            return False
+        synced = set(self._index.children(seen.path))
+        with suppress(OSError), opened(self._beneath.open(seen.path, DIRECTORY)) as fd, os.scandir(fd) as listing:
+            found = (
+                (child_path(seen.path, os.fsencode(item.name)), item.is_dir(follow_symlinks=False)) for item in listing
+            )
+            synced.update(path for path, is_directory in found if not self._ignore(path, is_directory))
+        return all((entry := self._index.entry(path)) is not None and entry.lingers for path in synced)
 
     def _has_kept_inode(self, sighting: Sighting, before: Observation) -> bool:
         known = sighting.row.signature if sighting.row is not None else b""

@@ -75,7 +75,7 @@ class Scanner:
         self._index = index
         self._ignore = ignore
         self._options = options
-        self._conclusions = Conclusions(beneath, index, options)
+        self._conclusions = Conclusions(beneath, index, ignore, options)
         self._listing = Listing(beneath, ignore, self._conclusions)
         self._changes = ChangedPaths(beneath, index, options, self._conclusions)
         self._small_files = SmallFileReader(beneath, options, self._conclusions)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -120,3 +121,59 @@ def test_a_cluster_that_has_ignored_synced_files_is_in_sync_all_through_its_upgr
             pass
     assert texts(old, ".env") == texts(old, "var/cache/page") == ["of 0", "of 1", "of 2"]
     assert_healthy(old)
+
+
+def start_with_own_secrets(cluster: Cluster, places: list[str]) -> None:
+    """Each of these directories has an ignore file, and on each host its own `.env`."""
+    for place in places:
+        put(cluster.agents[0], f"{place}/.l2syncignore", "/.env\n")
+        put(cluster.agents[0], f"{place}/lib/code", "code")
+    start_with_a_site(cluster, cluster.agents)
+    for agent in cluster.agents:
+        for place in places:
+            put(agent, f"{place}/.env", f"of {agent.number}")
+    cluster.flush()
+
+
+def test_secrets_stay_on_their_hosts_when_their_directory_goes_with_its_ignore_file(three: Cluster) -> None:
+    writer, restarted, editor = three.agents
+    start_with_own_secrets(three, places := ["moved", "removed", "slow"])
+    for number in range(10):
+        put(writer, f"slow/{number}", "part")
+    three.flush()
+    slowly = "rm slow/.l2syncignore; for part in slow/[0-9]; do rm $part; sleep 0.5; done; rm -r slow"
+    subprocess.run(["sh", "-ec", f"mv moved new; rm -r removed; {slowly}"], cwd=writer.tree, check=True)
+    three.flush()
+    restarted.end()
+    put(restarted, "removed/.env.swp", "")
+    (restarted.tree / "removed/.env.swp").unlink()
+    restarted.start()
+    subprocess.run(["sed", "-i", "", "moved/.env"], cwd=editor.tree, check=True)
+    three.settle()
+    three.flush()
+    for place in places:
+        assert texts(three, f"{place}/.env") == [None, "of 1", "of 2"] and not (writer.tree / place).exists()
+    assert texts(three, "new/.env") == ["of 0", None, None]
+    assert_healthy(three)
+
+
+def test_secrets_stay_on_their_hosts_while_an_ignore_file_is_saved(three: Cluster) -> None:
+    writer = three.agents[0]
+    start_with_own_secrets(three, [".", "app"])
+    for file in (".l2syncignore", "app/.l2syncignore"):
+        for job in (f"rm {file}; sleep 1; echo /.env > {file}", f": > {file}; sleep 1; echo /.env > {file}"):
+            subprocess.run(["sh", "-ec", job], cwd=writer.tree, check=True)
+            three.flush()
+    assert texts(three, ".env") == texts(three, "app/.env") == ["of 0", "of 1", "of 2"]
+
+    for agent in three.agents[1:]:
+        (agent.tree / ".env").unlink()
+        (agent.tree / "app/.env").unlink()
+    (writer.tree / ".l2syncignore").write_text("")
+    assert writer.ask("flush").returncode == 0 and texts(three, ".env") == ["of 0"] * 3
+    (writer.tree / "app/.l2syncignore").unlink()
+    deadline = time.monotonic() + 20
+    while texts(three, "app/.env") != ["of 0"] * 3:  # without a flush
+        assert time.monotonic() < deadline
+        time.sleep(0.2)
+    three.judge()
