@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from l2sync.modtree import ROOT, TreePath
-from l2sync.node.api import Prepare, WhyRequest
+from l2sync.node.api import Committed, Prepare, WhyRequest
 from l2sync.store import TreeOptions
 from tests.rig.world import SECOND, Host
 
@@ -346,3 +346,23 @@ def test_a_change_of_an_ignored_file_does_not_revive_its_deleted_directory(site:
     site.put(0, "app/cache/new", "new")
     site.rest()
     assert site.texts("app/cache/new") == ["new"] * 3
+
+
+def test_an_open_expendable_file_lets_its_deleted_directory_linger(site: Site) -> None:
+    site.ignore(0, "# l2sync: expendable", "*.swp")
+    with (site.disks[0].root / "app/code.swp").open("w"):
+        site.rest()
+        site.remove(1, "app")
+        site.rest()
+        assert site.texts("app/code.swp") == ["", None, None] and site.texts("app/code") == [None] * 3
+
+
+def test_a_new_file_whose_rule_arrives_before_its_commit_is_no_failure(site: Site) -> None:
+    site.disks[0].store.reconfigure(TreeOptions(ignore=("/new",)))
+    (site.disks[0].root / "new").write_text("own")
+    failed: list[TreePath] = []
+    site.observer = lambda host, what: failed.extend(what.failed if isinstance(what, Committed) else ())
+    site.put(1, "new", "theirs")
+    site.run(SECOND // 10)
+    site.rest()
+    assert site.texts("new") == ["own", "theirs", "theirs"] and not failed

@@ -339,7 +339,10 @@ class Applier:
         if verdict is Precondition.FREE and is_reported:
             verdict = Precondition.CHANGED  # the report gets a version, and the target would look like a later write
         if verdict is Precondition.CHANGED and self._judge.unseen(job):
-            self.outcomes.fail(job, "something that is not synced is there")
+            if self._ignore.in_force().covers(job.path, job.entry.kind):
+                self.outcomes.change(job)  # it was planned before the node had heard of the rule
+            else:
+                self.outcomes.fail(job, "something that is not synced is there")
         elif verdict is Precondition.CHANGED:
             self.outcomes.change(job)
             if job.path != ROOT and self._has_writer(job):

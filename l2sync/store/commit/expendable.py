@@ -21,20 +21,23 @@ _DEEPEST = 128
 
 
 def clear(path: TreePath, directory: int, ignore: IgnoreMatcher, spare: tuple[bytes, int]) -> bool:
-    """Empty an open directory of the tree if all that is left in it is expendable.
+    """Empty an open directory of the tree if all that is left in it is expendable, and not open for writing.
 
     Returns whether it was emptied: else nothing is removed. ``spare``: an unused name in the staging area, and the
     descriptor of its directory.
 
     It never follows a link, and never enters another file system or another owner's directory: a user who may write to
     this directory could have given another user's directory an expendable name. Raises OSError, also if a part can't be
-    removed; InUse if a file is open for writing; Raced.
+    removed; Raced.
     """
     owner = os.fstat(directory).st_uid
     found = list(names_in(rewound(directory)))
     if not all(ignore.expendable(TreePath(path + b"/" + child), below) for child, below in found):
         return False
-    check_all_unused(b".", directory)
+    try:
+        check_all_unused(b".", directory)
+    except InUse:
+        return False
     for child, below in list(names_in(rewound(directory))):
         # Checked again, because another thing may have taken the name.
         if ignore.expendable(TreePath(path + b"/" + child), below):

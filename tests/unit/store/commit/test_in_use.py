@@ -16,6 +16,7 @@ import pytest
 from l2sync.base.in_use import IN_USE
 from l2sync.modtree import TreePath
 from l2sync.store import CannotResolve
+from l2sync.store.commit.directories import ONLY_IGNORED
 from l2sync.store.fs import in_use
 from l2sync.store.staging import swap
 from tests.rig.replica import Replica, differences
@@ -178,9 +179,7 @@ def test_an_open_expendable_file_keeps_its_directory(replica: Callable[..., Repl
     (a.root / "d").rmdir()
     made = a.scan()
     with (b.root / "d/cache/open").open("w"):
-        assert b.receive(a, made).failed == {b"d": IN_USE}
-        assert b.store.closed([TreePath(b"d")]) == []
-    assert b.store.closed([TreePath(b"d")]) == [b"d"]
+        assert b.receive(a, made).failed == {b"d": ONLY_IGNORED}
     b.receive(a, made)
     assert not (b.root / "d").exists()
 
