@@ -50,6 +50,12 @@ class PaddedTree(Projection):
         self._changed.update(paths)
         self.refresh()
 
+    def discard_leftover(self, path: TreePath) -> None:
+        """Undo `add_leftovers` for a directory."""
+        self.leftovers.discard(path)
+        self._changed.add(path)
+        self.refresh()
+
     def _copy(self, path: TreePath) -> bool:
         is_leftover = path not in self.placeholders and super()._copy(path)
         (self.leftovers.add if is_leftover else self.leftovers.discard)(path)

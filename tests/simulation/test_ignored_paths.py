@@ -355,6 +355,9 @@ def test_an_open_expendable_file_lets_its_deleted_directory_linger(site: Site) -
         site.remove(1, "app")
         site.rest()
         assert site.texts("app/code.swp") == ["", None, None] and site.texts("app/code") == [None] * 3
+    site.remove(0, "app/code.swp")
+    site.rest()
+    assert not any((disk.root / "app").exists() for disk in site.disks)
 
 
 def test_a_new_file_whose_rule_arrives_before_its_commit_is_no_failure(site: Site) -> None:
@@ -366,3 +369,14 @@ def test_a_new_file_whose_rule_arrives_before_its_commit_is_no_failure(site: Sit
     site.run(SECOND // 10)
     site.rest()
     assert site.texts("new") == ["own", "theirs", "theirs"] and not failed
+
+
+def test_a_deleted_directory_that_a_user_makes_anew_is_synced(site: Site) -> None:
+    site.ignore(0, "code")
+    site.rest()
+    site.remove(1, "app")
+    site.rest()
+    site.remove(0, "app")
+    (site.disks[0].root / "app").mkdir()
+    site.rest()
+    assert all((disk.root / "app").is_dir() for disk in site.disks)

@@ -86,6 +86,11 @@ class IgnoredPaths:
         """A commit, whose entries the tree has by now, has let these directories linger for their ignored files."""
         self._pad().add_leftovers(paths)
 
+    def note_emptied(self, path: TreePath) -> None:
+        """A deleted directory may have lost its last ignored file. The next comparison tries its removal again."""
+        if path in self.leftovers:
+            self._pad().discard_leftover(path)
+
     def take_due(self) -> list[TreePath]:
         """The ignored paths among the ``unchecked`` ones. The caller takes them out of the tree."""
         entries, self.unchecked = filter(None, map(self._tree.get, self.unchecked)), set()

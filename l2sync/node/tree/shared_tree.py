@@ -368,6 +368,8 @@ class SharedTree:
         rewritten = seen.path in self.rewritten and not seen.deleted
         is_unchanged = _says_nothing_new(seen, old)
         if is_unchanged and not rewritten:
+            if old is not None and old.lingers:
+                self.ignored.note_emptied(seen.path)
             return None
         if seen.kind is _TOMBSTONE and wall is not None:
             seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)

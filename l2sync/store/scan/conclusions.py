@@ -69,7 +69,11 @@ class Conclusions:
         """Report what stands at a path, if it isn't what the index has."""
         seen, sig, before = sighting.seen, sighting.signature, sighting.before
         self.concluded.add(seen.path)
-        same = before is not None and (before.same_state(seen) or self._is_leftover_with_new_time(seen, before))
+        same = before is not None and before.same_state(seen)
+        if before is not None and not same and (children := self._leftover_children(sighting, before)) is not None:
+            seen, same = replace(seen, mtime_ns=before.mtime_ns), True
+            if not children:  # a report without a change has the node try the removal again
+                self.conclude_new({seen.path: (sig, seen)})
         if same and self._is_rename_target(sighting):
             rewritten_paths(self.found).add(seen.path)
         elif same and not self.reported_otherwise(seen.path):
@@ -79,17 +83,24 @@ class Conclusions:
             seen = ChangedInPlace(*astuple(seen))
         self.conclude_new({seen.path: (sig, seen)})
 
-    def _is_leftover_with_new_time(self, seen: Observation, before: Entry) -> bool:
-        """Whether only ignored files have changed a deleted directory. A version of it would undo the deletion."""
+    def _leftover_children(self, sighting: Sighting, before: Entry) -> int | None:
+        """The number of children of a deleted directory that holds nothing synced, and has only a new mtime; else None.
+
+        A version of that mtime would undo the deletion.
+        """
+        seen, known = sighting.seen, b"" if sighting.row is None else sighting.row.signature
         if not (before.lingers and before.same_state(replace(seen, mtime_ns=before.mtime_ns))):
-            return False
-        synced = set(self._index.children(seen.path))
+            return None
+        found: dict[TreePath, bool] = {}
         with suppress(OSError), opened(self._beneath.open(seen.path, DIRECTORY)) as fd, os.scandir(fd) as listing:
-            found = (
-                (child_path(seen.path, os.fsencode(item.name)), item.is_dir(follow_symlinks=False)) for item in listing
-            )
-            synced.update(path for path, is_directory in found if not self._ignore(path, is_directory))
-        return all((entry := self._index.entry(path)) is not None and entry.lingers for path in synced)
+            found = {
+                child_path(seen.path, os.fsencode(item.name)): item.is_dir(follow_symlinks=False) for item in listing
+            }
+            if not found and not is_same_inode(fd, known):
+                return None  # a user has made it anew
+        synced = [path for path, is_directory in found.items() if not self._ignore(path, is_directory)]
+        entries = map(self._index.entry, synced + self._index.alive(seen.path))
+        return len(found) if all(entry is not None and entry.lingers for entry in entries) else None
 
     def _has_kept_inode(self, sighting: Sighting, before: Observation) -> bool:
         known = sighting.row.signature if sighting.row is not None else b""
