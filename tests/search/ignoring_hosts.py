@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable
 from fnmatch import fnmatchcase
-from itertools import combinations
+from itertools import chain, combinations
 from pathlib import Path
 from typing import NoReturn
 
@@ -75,6 +75,16 @@ class History:
 
     def now(self, host: Host) -> Rules:
         return self._rules[host][-1][1]
+
+    def with_kept(self, host: Host) -> Rules:
+        """`now`, and the last patterns of each directory that is here although another host's user has removed it."""
+        record, kept = self._world.record, Rules()
+        for rules in self.since(host, 0):
+            for place in rules.keys() & record.disks[host.number].view.keys() - {""}:
+                others = (act.after for act in record.by_path[place] if act.host != host.number)
+                if any(after is None or after.kind != "dir" for after in others):
+                    kept[place] = rules[place]
+        return Rules(kept | self.now(host))
 
     def since(self, host: Host, time: int) -> list[Rules]:
         """All rules that a host has had since a time."""
@@ -165,9 +175,8 @@ class _TrueWords(judges.TrueWords):
         is_removed = any(one.after is None for one in self.record.by_path[act.path])
         if act.after is not None and not (act.after.kind == "dir" and is_removed):
             since = self.world.now - _ARRIVING
-            return any(
-                rules.hides(act.path, act.after) for one in hosts for rules in self._history.possible(one, since)
-            )
+            possible = ([*self._history.possible(host, since), self._history.with_kept(host)] for host in hosts)
+            return any(rules.hides(act.path, act.after) for rules in chain.from_iterable(possible))
         below = [one for one in self.record.acts if act.path in (one.path, *ancestors(one.path))]
         ever = (rules for host in self.world.hosts for rules in self._history.since(host, 0))
         return any(rules.hides(one.path, one.after) for rules in ever for one in below)
@@ -208,7 +217,7 @@ class IgnoringWorld(World):
     def difference(self, ignored: Container[str] = ()) -> str | None:
         views = {host: self._comparable(host) for host in self.hosts}
         for pair in combinations(self.hosts, 2):
-            rules, both = [self.rules.now(host) for host in pair], [views[host] for host in pair]
+            rules, both = [self.rules.with_kept(host) for host in pair], [views[host] for host in pair]
             parts = ({path: one for path, one in view.items() if not _is_hidden(rules, path, one)} for view in both)
             for path, one, two in changes(*parts):
                 if path not in ignored and not self._stays_for_ignored(path, rules, both):
@@ -228,7 +237,7 @@ class IgnoringWorld(World):
 
     def attend(self, host: Host, path: str, reason: str) -> None:
         """Remove what is ignored, if the status says that it is in the way of another host's file or directory."""
-        rules, view = self.rules.now(host), self.record.disks[host.number].view
+        rules, view = self.rules.with_kept(host), self.record.disks[host.number].view
         others = (disk.view.get(path) for disk in self.record.disks)
         is_wanted = any(state is not None and not rules.hides(path, state) and state.kind != "dir" for state in others)
         is_wanted |= path in view and view[path].kind != "dir" and rules.hides(path, view[path])
