@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from l2sync.modtree import ROOT, TreePath
-from l2sync.node.api import Prepare, WhyRequest
+from l2sync.node.api import Committed, Prepare, WhyRequest
 from l2sync.store import TreeOptions
 from tests.rig.world import SECOND, Host
 
@@ -298,3 +298,85 @@ def test_a_new_rule_keeps_the_history_and_causes_no_event(site: Site) -> None:
     site.rest()
     assert index.row(TreePath(b".env")) is None and index.row(TreePath(b"app/cache/page")) is None
     assert (index.execute("SELECT * FROM undo_log").fetchall(), index.outbox.last) == before
+
+
+@pytest.mark.parametrize("by_approval", [True, False])
+def test_a_deleted_directory_that_stays_keeps_the_patterns_of_its_ignore_file(site: Site, by_approval: bool) -> None:
+    site.put(0, "app/.l2syncignore", "own\n")
+    site.rest()
+    for number in range(3):
+        site.put(number, "app/cache/own", f"of {number}")
+    site.rest()
+    site.remove(0, "app")
+    for _ in range(2):
+        site.rest()
+        assert site.texts("app/cache/own") == [None, "of 1", "of 2"] and not (site.disks[0].root / "app").exists()
+        site.kill(site.hosts[1])
+        site.start(site.hosts[1])
+    site.remove(2, "app")
+    site.put(0, "app/code", "new")
+    site.rest()
+    assert site.texts("app/cache/own") == [None, "of 1", None]
+    (warning,) = (store := site.disks[1].store).warnings
+    assert "deleted with its directory" in warning
+    if by_approval:
+        assert store.ignore_rules.approve_deletion(TreePath(b"app/.l2syncignore"))
+    else:
+        site.put(0, "app/.l2syncignore", "other\n")
+    site.rest()
+    assert not store.warnings
+    assert site.texts("app/cache/own") == ["of 1"] * 3
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_change_of_an_ignored_file_does_not_revive_its_deleted_directory(site: Site, is_running: bool) -> None:
+    site.ignore(0, "*.log")
+    site.put(0, "app/cache/a.log", "a")
+    site.rest()
+    site.remove(1, "app")
+    site.rest()
+    if not is_running:
+        site.kill(site.hosts[0])
+    for path in ("app/b.log", "app/cache/b.log"):
+        (site.disks[0].root / path).write_text("b")
+    if not is_running:
+        site.start(site.hosts[0])
+    site.rest()
+    assert [(disk.root / "app").exists() for disk in site.disks] == [True, False, False]
+    site.put(0, "app/cache/new", "new")
+    site.rest()
+    assert site.texts("app/cache/new") == ["new"] * 3
+
+
+def test_an_open_expendable_file_lets_its_deleted_directory_linger(site: Site) -> None:
+    site.ignore(0, "# l2sync: expendable", "*.swp")
+    with (site.disks[0].root / "app/code.swp").open("w"):
+        site.rest()
+        site.remove(1, "app")
+        site.rest()
+        assert site.texts("app/code.swp") == ["", None, None] and site.texts("app/code") == [None] * 3
+    site.remove(0, "app/code.swp")
+    site.rest()
+    assert not any((disk.root / "app").exists() for disk in site.disks)
+
+
+def test_a_new_file_whose_rule_arrives_before_its_commit_is_no_failure(site: Site) -> None:
+    site.disks[0].store.reconfigure(TreeOptions(ignore=("/new",)))
+    (site.disks[0].root / "new").write_text("own")
+    failed: list[TreePath] = []
+    site.observer = lambda host, what: failed.extend(what.failed if isinstance(what, Committed) else ())
+    site.put(1, "new", "theirs")
+    site.run(SECOND // 10)
+    site.rest()
+    assert site.texts("new") == ["own", "theirs", "theirs"] and not failed
+
+
+def test_a_deleted_directory_that_a_user_makes_anew_is_synced(site: Site) -> None:
+    site.ignore(0, "code")
+    site.rest()
+    site.remove(1, "app")
+    site.rest()
+    site.remove(0, "app")
+    (site.disks[0].root / "app").mkdir()
+    site.rest()
+    assert all((disk.root / "app").is_dir() for disk in site.disks)

@@ -48,7 +48,7 @@ from .deletion_guard import DeletionGuard
 from .delta_bases import DeltaBases
 from .first_merge import FirstMerge
 from .holds import Holds
-from .ignored_paths import IgnoredPaths, ignore_files
+from .ignored_paths import IgnoredPaths
 from .local_only import LocalOnly
 from .path_failures import PathFailures
 from .peer_parts import PeerParts
@@ -299,8 +299,7 @@ class SharedTree:
         if made:
             if self.replication_log is not None:
                 self.replication_log.append(made)
-            self.ignored.note_scanned(made.paths)
-            if ignore_files(made.paths):  # a peer may confirm a batch by its former rules
+            if self.ignored.note_scanned(made.paths):  # a peer may confirm a batch by its former rules
                 self.peers_in_sync.clear()
             self.changed_at = now
             if len(made) <= _FEW and self.scanned:
@@ -369,6 +368,8 @@ class SharedTree:
         rewritten = seen.path in self.rewritten and not seen.deleted
         is_unchanged = _says_nothing_new(seen, old)
         if is_unchanged and not rewritten:
+            if old is not None and old.lingers:
+                self.ignored.note_emptied(seen.path)
             return None
         if seen.kind is _TOMBSTONE and wall is not None:
             seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)

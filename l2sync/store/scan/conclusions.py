@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import errno
+import os
 from collections.abc import Mapping
 from contextlib import suppress
 from itertools import chain
 from operator import attrgetter
 
-from msgspec.structs import astuple
+from msgspec.structs import astuple, replace
 
-from l2sync.modtree import Kind, Observation, TreePath, ancestors, name
+from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, child_path, name
 from l2sync.modtree.rights_version import ChangedInPlace, rights
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.holdings import is_same_inode
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.openat import NOT_THERE, Swapped
+from l2sync.store.fs.openat import DIRECTORY, NOT_THERE, Swapped
 from l2sync.store.fs.stat import signed_identity
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 
 from .hard_links import Sighting
@@ -35,7 +38,8 @@ class Conclusions:
     together with all that is in it, so that no other host shows them a file that is already gone here.
     """
 
-    def __init__(self, beneath: Beneath, index: Index, options: ScanOptions) -> None:
+    def __init__(self, beneath: Beneath, index: Index, ignore: IgnoreMatcher, options: ScanOptions) -> None:
+        self._ignore = ignore
         self._beneath = beneath
         self._index = index
         self._ahead, self._discarded = options.ahead, options.discarded
@@ -66,6 +70,10 @@ class Conclusions:
         seen, sig, before = sighting.seen, sighting.signature, sighting.before
         self.concluded.add(seen.path)
         same = before is not None and before.same_state(seen)
+        if before is not None and not same and (children := self._leftover_children(sighting, before)) is not None:
+            seen, same = replace(seen, mtime_ns=before.mtime_ns), True
+            if not children:  # a report without a change has the node try the removal again
+                self.conclude_new({seen.path: (sig, seen)})
         if same and self._is_rename_target(sighting):
             rewritten_paths(self.found).add(seen.path)
         elif same and not self.reported_otherwise(seen.path):
@@ -74,6 +82,25 @@ class Conclusions:
         elif before is not None and rights(before) != rights(seen) and self._has_kept_inode(sighting, before):
             seen = ChangedInPlace(*astuple(seen))
         self.conclude_new({seen.path: (sig, seen)})
+
+    def _leftover_children(self, sighting: Sighting, before: Entry) -> int | None:
+        """The number of children of a deleted directory that holds nothing synced, and has only a new mtime; else None.
+
+        A version of that mtime would undo the deletion.
+        """
+        seen, known = sighting.seen, b"" if sighting.row is None else sighting.row.signature
+        if not (before.lingers and before.same_state(replace(seen, mtime_ns=before.mtime_ns))):
+            return None
+        found: dict[TreePath, bool] = {}
+        with suppress(OSError), opened(self._beneath.open(seen.path, DIRECTORY)) as fd, os.scandir(fd) as listing:
+            found = {
+                child_path(seen.path, os.fsencode(item.name)): item.is_dir(follow_symlinks=False) for item in listing
+            }
+            if not found and not is_same_inode(fd, known):
+                return None  # a user has made it anew
+        synced = [path for path, is_directory in found.items() if not self._ignore(path, is_directory)]
+        entries = map(self._index.entry, synced + self._index.alive(seen.path))
+        return len(found) if all(entry is not None and entry.lingers for entry in entries) else None
 
     def _has_kept_inode(self, sighting: Sighting, before: Observation) -> bool:
         known = sighting.row.signature if sighting.row is not None else b""
