@@ -21,6 +21,7 @@ _READING = SECOND
 """How long an agent that is in no trouble may take to learn of a rule."""
 _ARRIVING = 5 * SECOND
 """How long a path may then take to be compared anew."""
+_UNREPORTED = "a write through an ignored hard link waits for a full scan"
 
 
 class Rules(dict[str, tuple[str, ...]]):
@@ -101,6 +102,17 @@ class History:
                 time = min(time, trouble.start - _READING)
         return self.since(host, time)
 
+    def is_unreported(self, act: Act) -> bool:
+        """Whether a file may have been changed through a hard link that its host ignores, and so doesn't watch."""
+        world, same = self._world, (act.host, act.time, act.after)
+        links = (other for other in world.record.acts if (other.host, other.time, other.after) == same)
+        names = [other.path for other in links if other is not act and other.in_place]
+        if not act.in_place or act.after.kind == "dir" or not names:
+            return False
+        return any(
+            rules.hides(path, act.after) for rules in self.possible(world.hosts[act.host], act.time) for path in names
+        )
+
     def surely_ignores(self, host: Host, path: str, state: State, time: int) -> bool:
         return all(rules.hides(path, state) for rules in self.possible(host, time))
 
@@ -171,6 +183,9 @@ class _TrueWords(judges.TrueWords):
     def _lacking(self, other: Host, host: Host, acts: list[Act]) -> Act | None:
         return super()._lacking(other, host, [act for act in acts if not self._is_ignored(act, host, other)])
 
+    def _doubt(self, other: Host, act: Act | None) -> str | None:
+        return _UNREPORTED if act is not None and self._history.is_unreported(act) else super()._doubt(other, act)
+
     def _is_ignored(self, act: Act, *hosts: Host) -> bool:
         is_removed = any(one.after is None for one in self.record.by_path[act.path])
         if act.after is not None and not (act.after.kind == "dir" and is_removed):
@@ -213,6 +228,10 @@ class IgnoringWorld(World):
             self._ignored.user_acted(host, acts)
         self.rules.update(host)
         return acts
+
+    def needing_full_scan(self) -> dict[Host, str]:
+        unreported = filter(self.rules.is_unreported, self.record.acts)
+        return super().needing_full_scan() | {self.hosts[act.host]: _UNREPORTED for act in unreported}
 
     def difference(self, ignored: Container[str] = ()) -> str | None:
         views = {host: self._comparable(host) for host in self.hosts}

@@ -181,7 +181,7 @@ async def _play(world: World) -> None:
 
 async def _converge(world: World, calm_s: float) -> None:
     """Return when all trees have been equal for a time, and all agents say so."""
-    began, pause, calm, restarted = world.now, 0.4, False, set()
+    began, pause, calm, has_restarted = world.now, 0.4, False, False
     while True:
         for _ in range(8):  # a status is expensive
             await trio.sleep(calm_s if calm else pause)
@@ -192,27 +192,17 @@ async def _converge(world: World, calm_s: float) -> None:
         if lacking is None and (calm or not calm_s):
             return
         if lacking is not None and world.now - began > CONVERGENCE:
-            if stale := _released_with_full_index(world) - restarted:
-                await _restart(world, stale)
-                began, restarted = world.now, restarted | stale
+            if not has_restarted and (stale := world.needing_full_scan()):
+                for host, reason in stale.items():
+                    world.exempt[f"convergence: {reason}"] = world.excused[f"convergence: {reason}"] = 1
+                    await carry_out(world, Operation("restart", host.number))
+                began, has_restarted = world.now, True
                 continue
             for host, status in zip(world.hosts, statuses, strict=True):
                 host.note(f"status: {_not_in_sync(host, status) or 'in sync'}")
             _end_if_refused_rightly(world, statuses)
             world.fail("convergence", lacking)
         calm, pause = lacking is None, min(pause * 1.2, 1)
-
-
-def _released_with_full_index(world: World) -> set[Host]:
-    filled = {world.hosts[op.host] for op in world.scenario.operations if op.do == "fill" and op.other}
-    return {host for host in filled if host.released}
-
-
-async def _restart(world: World, hosts: set[Host]) -> None:
-    reason = "convergence: 0.2.0 needs a full scan after its index was full"
-    world.exempt[reason] = world.excused[reason] = 1
-    for host in sorted(hosts, key=lambda host: host.number):
-        await carry_out(world, Operation("restart", host.number))
 
 
 def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None:

@@ -296,6 +296,11 @@ class World:
         host = self.hosts[number]
         return host in self.in_grace or host in self.held_since or self._hold_ended_at.get(host, -1) >= since
 
+    def needing_full_scan(self) -> dict[Host, str]:
+        """The hosts that may know of a change only after a full scan, each with the reason."""
+        filled = (self.hosts[op.host] for op in self.scenario.operations if op.do == "fill" and op.other)
+        return {host: "0.2.0 needs a full scan after its index was full" for host in filled if host.released}
+
     def troubled(self, host: Host, since: int, *kinds: str) -> bool:
         """Whether a host has had trouble since a time: of one of these kinds, or of any."""
         own = (one for one in self.troubles if one.host is host and one.lasted_until(since))
