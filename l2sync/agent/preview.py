@@ -115,7 +115,11 @@ def preview(config: Config, tree: TreeSection, invited: bool = False, *, is_adde
     mine = found_here(here.known, here.seen, config.node.name, here.replica, company)
     exclude, ignores = ExcludeRules(tree.exclude), matcher(tree.ignore)
     mine, theirs = (
-        {path: one for path, one in entries.items() if not (exclude(path) or (path and ignores(path, one.kind is DIR)))}
+        {
+            path: entry
+            for path, entry in entries.items()
+            if not (exclude(path) or (path and ignores(path, entry.kind is DIR)))
+        }
         for entries in (mine, there.entries)
     )
     found = meet(mine, theirs, tree.direction, invited or (company and not here.known and not here.lost))

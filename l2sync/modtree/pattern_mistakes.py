@@ -41,7 +41,9 @@ class Mistake(NamedTuple):
     @property
     def remedy(self) -> str:
         """What to do, in words."""
-        named = ", ".join(f"'{one}'" for one in self.meant[:_MAX_NAMED]) + ", …" * (len(self.meant) > _MAX_NAMED)
+        named = ", ".join(f"'{pattern}'" for pattern in self.meant[:_MAX_NAMED])
+        if len(self.meant) > _MAX_NAMED:
+            named += ", …"
         if not self.meant:
             return "remove it"
         return f"write {named}" if len(self.meant) == 1 else f"write {len(self.meant)} patterns: {named}"
@@ -67,8 +69,8 @@ def find_mistake(pattern: str, directories: Sequence[str] = ()) -> Mistake | Non
     ]
     reasons, meant = [], [pattern]
     for reason, fix in fixes:
-        fixed = [_apply(fix, one) for one in meant]
-        if any(one is not None for one in fixed):
+        fixed = [_apply(fix, pattern) for pattern in meant]
+        if any(pattern is not None for pattern in fixed):
             reasons.append(reason)
             meant = [each for old, new in zip(meant, fixed, strict=True) for each in ([old] if new is None else new)]
     return Mistake(reasons[0], tuple(meant)) if reasons else None
@@ -80,7 +82,7 @@ def mistakes_in(text: bytes, directories: Sequence[str]) -> list[str]:
 
 
 def _mistakes_in(text: bytes, directories: Sequence[str]) -> Iterator[str]:
-    valid = {one.line for one in read_patterns(text)[0]}
+    valid = {pattern.line for pattern in read_patterns(text)[0]}
     for number, line in pattern_lines(text):
         if line in valid and (found := find_mistake(line.decode(errors="surrogateescape"), directories)):
             sentence = f"line {number}: '{line.decode(errors='surrogateescape')}' {found.reason}; {found.remedy}"
@@ -91,7 +93,7 @@ def _apply(fix: _Fix, pattern: str) -> list[str] | None:
     """Fix a pattern without its `!`, which then goes before each result."""
     sign = "!" * pattern.startswith("!")
     fixed = fix(pattern.removeprefix(sign))
-    return None if fixed is None else [one if one.startswith("!") else sign + one for one in fixed]
+    return None if fixed is None else [pattern if pattern.startswith("!") else sign + pattern for pattern in fixed]
 
 
 def _masked(pattern: str) -> str:

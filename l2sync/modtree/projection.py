@@ -33,7 +33,7 @@ class Projection(ModTree):
 
     def close(self) -> None:
         """Stop following the source."""
-        self.source._change_sets[:] = [one for one in self.source._change_sets if one is not self._changed]
+        self.source._change_sets[:] = [changes for changes in self.source._change_sets if changes is not self._changed]
 
     def refresh(self) -> None:
         """Apply the source's changes. The cost depends on their number only."""

@@ -45,7 +45,7 @@ class Rules:
     def _any_name(self) -> _Expressions | None:
         if self._paths is not None or len(self.patterns) > _MAX_SEARCHED:
             return None
-        either = b"|".join(one.expression for one in self.patterns)
+        either = b"|".join(pattern.expression for pattern in self.patterns)
         return _Expressions([b"(?:.*/)?(?:" + either + b")(?:/.*)?"], [0], _MEMORY)
 
     def may_match(self, names: bytes) -> bool:

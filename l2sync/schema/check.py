@@ -49,7 +49,7 @@ def judged(seen: Status, most_away: int, now: float) -> Level:
     codes = {problem.code for problem in seen.problems}
     if codes & _CRITICAL or ("alone" in codes and now - seen.attendance.alone_since > most_away):
         return Level.CRITICAL
-    missed = any(now - one.since > most_away for one in seen.attendance.away)
+    missed = any(now - absent.since > most_away for absent in seen.attendance.away)
     behind = not seen.in_sync and "waiting" not in codes
     dead = any(queue.dead for queue in seen.queues)
     return Level.WARNING if missed or behind or dead or codes - _QUIET else Level.OK

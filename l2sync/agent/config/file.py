@@ -594,7 +594,7 @@ def _exclude_faults(tree: TreeSection) -> Iterator[str]:
 
     root = os.path.normpath(tree.path)
     for reason in list(pattern_faults(tree.exclude)) or exclude_faults(tree.exclude):
-        pattern = next((one for one in tree.exclude if reason == f"{one!r} matches no path"), "")
+        pattern = next((pattern for pattern in tree.exclude if reason == f"{pattern!r} matches no path"), "")
         mistake = find_mistake(pattern, [root]) if pattern else None
         yield f"{reason}: {mistake.remedy}" if mistake else reason
     for pattern in tree.exclude:

@@ -39,7 +39,7 @@ def corrected_patterns(tree: TreeSection, key: str) -> tuple[str, ...]:
     """A list of patterns as it was probably meant."""
     roots = root_paths(tree.path)
     found = ((pattern, _mistake(pattern, roots)) for pattern in getattr(tree, key))
-    return tuple(one for pattern, mistake in found for one in (mistake.meant if mistake else [pattern]))
+    return tuple(line for pattern, mistake in found for line in (mistake.meant if mistake else [pattern]))
 
 
 def ignore_file_warnings(tree: TreeSection) -> list[str]:
@@ -49,14 +49,14 @@ def ignore_file_warnings(tree: TreeSection) -> list[str]:
         file.refresh(root)
     skipped = read_patterns(file.text)[1][:_MAX_NAMED]
     sentences = [f"line {number}: {display_path(line[:80])} is skipped: {why}" for number, line, why in skipped]
-    return [f".l2syncignore, {one}" for one in (*sentences, *mistakes_in(file.text, root_paths(tree.path)))]
+    return [f".l2syncignore, {warning}" for warning in (*sentences, *mistakes_in(file.text, root_paths(tree.path)))]
 
 
 def _found(tree: TreeSection) -> Iterator[tuple[str, str, str]]:
     roots = root_paths(tree.path)
     for key in PATTERN_KEYS:
         found = [(pattern, mistake) for pattern in getattr(tree, key) if (mistake := _mistake(pattern, roots))]
-        yield from ((key, f"'{pattern}' {one.reason}", one.remedy) for pattern, one in found[:_MAX_NAMED])
+        yield from ((key, f"'{pattern}' {mistake.reason}", mistake.remedy) for pattern, mistake in found[:_MAX_NAMED])
 
 
 def _mistake(pattern: str, roots: Sequence[str]) -> Mistake | None:

@@ -100,4 +100,4 @@ def _arguments(value: Any) -> list[str]:
 
 def _toml_string(text: str) -> str:
     escaped = re.sub(r'["\\]', r"\\\g<0>", text)
-    return '"' + "".join(one if one.isprintable() else f"\\U{ord(one):08x}" for one in escaped) + '"'
+    return '"' + "".join(char if char.isprintable() else f"\\U{ord(char):08x}" for char in escaped) + '"'

@@ -92,7 +92,7 @@ def _assignment(key: str, value: Value) -> str:
     if len(line) <= _WIDTH or not isinstance(value, list | tuple):
         return line
     rows = list[str]()
-    for item in (f" {_toml(one)}," for one in value):
+    for item in (f" {_toml(element)}," for element in value):
         if not rows or len(rows[-1] + item) > _WIDTH or "# " in item + rows[-1]:  # a mark stands alone
             rows.append("   ")
         rows[-1] += item

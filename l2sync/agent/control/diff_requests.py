@@ -55,7 +55,7 @@ class DiffRequests:
         """Compare with the online hosts. ``away``: the other expected ones. Raises Refusal."""
         trees, top = self._place(query.where)
         hosts, outcomes = self._hosts(query.host, away), list[Outcome]()
-        known_trees = {one.name: one.trees for one in away if one.trees}
+        known_trees = {absent.name: absent.trees for absent in away if absent.trees}
 
         async def compare(tree: str, host: str) -> None:
             if tree in known_trees.get(host, trees):
@@ -65,11 +65,11 @@ class DiffRequests:
             for tree in trees:
                 for host in hosts:
                     nursery.start_soon(compare, tree, host)
-        results = sorted((one.result for one in outcomes), key=lambda one: (one.tree, one.node))
-        result = _overall({one.state for one in results})
-        if result == "same" and top and not any(one.is_known for one in outcomes):
+        results = sorted((outcome.result for outcome in outcomes), key=lambda result: (result.tree, result.node))
+        result = _overall({result.state for result in results})
+        if result == "same" and top and not any(outcome.is_known for outcome in outcomes):
             raise Refusal("not_found", f"no host syncs {trees[0]}:{display_path(top)}: see l2sync why")
-        differences = merged(difference for one in outcomes for difference in one.differences)
+        differences = merged(difference for outcome in outcomes for difference in outcome.differences)
         return DiffReport(self._node.ctx.name, result, tuple(differences), tuple(results))
 
     def _place(self, where: Named | None) -> tuple[list[str], TreePath]:
@@ -86,7 +86,7 @@ class DiffRequests:
     def _hosts(self, wanted: str | None, away: Iterable[AwayInfo]) -> list[str]:
         """The hosts to compare with. Raises Refusal."""
         ctx = self._node.ctx
-        hosts = sorted({peer.name for peer in ctx.online()} | {one.name for one in away})
+        hosts = sorted({peer.name for peer in ctx.online()} | {absent.name for absent in away})
         if wanted == ctx.name:
             raise Refusal("unknown_host", f"{wanted} is this host: name another one")
         if wanted is not None and wanted not in hosts and wanted not in ctx.absent():
@@ -120,9 +120,9 @@ class DiffRequests:
             return "not compared", "it is offline" if peer is None else "it has not announced its trees yet"
         if all(state.tree != shared.name_tag for state in peer.trees):
             return "absent", "it does not have the tree"
-        for one in excluded(self._node.ctx, shared):
-            if one.node == host and not one.paused:
-                return "not compared", one.text
+        for exclusion in excluded(self._node.ctx, shared):
+            if exclusion.node == host and not exclusion.paused:
+                return "not compared", exclusion.text
         pattern = shared.parts.excluded_by(peer).why(top)
         return None if pattern is None else ("absent", f"it excludes {pattern}")
 

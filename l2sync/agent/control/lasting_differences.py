@@ -101,7 +101,7 @@ class LastingDifferences:
         for tree in status.trees:
             for host in _differing(status, tree):
                 pair = pairs[tree.name, host] = self._pairs.get((tree.name, host)) or _Pair(now + LASTING)
-                pair.note_transfer([one for one in tree.lacks if one.node in (host, status.node.name)], now)
+                pair.note_transfer([lag for lag in tree.lacks if lag.node in (host, status.node.name)], now)
         self._pairs = pairs
 
     def _request(self, renew: bool) -> None:
@@ -115,7 +115,7 @@ class LastingDifferences:
     async def _update(self, tree: str, host: str, pair: _Pair) -> None:
         try:
             outcome = await self._compare(tree, ROOT, host, MAX_NAMED, TIMEOUT_S, False)
-            pair.differences = [one for one in outcome.differences if one.causes != (IN_TRANSFER,)]
+            pair.differences = [difference for difference in outcome.differences if difference.causes != (IN_TRANSFER,)]
             pair.more = outcome.result.more
         except Exception as error:  # it must not end the sync (decision 52)
             structlog.get_logger().error("control_request_failed", exc_info=error)
@@ -129,14 +129,14 @@ class LastingDifferences:
         recent = [pair for pair in pairs if (pair.compared_at or 0) > oldest]
         if not recent:
             return tree
-        found = merged(one for pair in recent for one in pair.differences)
+        found = merged(difference for pair in recent for difference in pair.differences)
         more = len(found) > MAX_NAMED or any(pair.more for pair in recent)
         return replace(tree, differences=tuple(found[:MAX_NAMED]), more_differences=more)
 
 
 def _differing(status: Status, tree: TreeInfo) -> Iterator[str]:
     """The online hosts whose files may differ from this one's. Changes that are not sent are in no digest."""
-    holders = {one.by for one in tree.held}
+    holders = {hold.by for hold in tree.held}
     has_unsent = tree.local_changes or status.node.name in holders
     for peer in status.peers:
         if tree.name in peer.trees and (tree.name not in peer.trees_in_sync or has_unsent or peer.name in holders):
@@ -148,9 +148,9 @@ def with_paths(reasons: Iterable[str], trees: Iterable[TreeInfo]) -> list[str]:
     lines = list(reasons)
     for tree in trees:
         if tree.differences:
-            hosts = sorted({host for one in tree.differences for host in one.hosts})
+            hosts = sorted({host for difference in tree.differences for host in difference.hosts})
             vague = tuple(f"{tree.name}: {host} {OTHER_VERSION}" for host in hosts)
-            paths = ", ".join(dict.fromkeys(named_path(one.path) for one in tree.differences))
+            paths = ", ".join(dict.fromkeys(named_path(difference.path) for difference in tree.differences))
             who = f"{some_names(hosts)} {'differs' if len(hosts) == 1 else 'differ'}"
             text = f"{tree.name}: {who} in {paths}{' and more' * tree.more_differences}; see `l2sync diff {tree.name}`"
             lines = [*(line for line in lines if not line.startswith(vague)), text]

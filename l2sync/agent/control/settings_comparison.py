@@ -71,8 +71,10 @@ class SettingsComparison:
         """Update `differences`. It may be cancelled."""
         self._driver.catch_up()  # pings wake no idle agent
         unlike, now = self._unlike_peers(), trio.current_time()
-        self._compared = {session: one for session, one in self._compared.items() if session in unlike}
-        self._asked = {session: one for session, one in self._asked.items() if session in unlike and one[1] > now}
+        self._compared = {session: comparison for session, comparison in self._compared.items() if session in unlike}
+        self._asked = {
+            session: request for session, request in self._asked.items() if session in unlike and request[1] > now
+        }
         async with trio.open_nursery() as nursery:
             for session, (peer, digest) in unlike.items():
                 known = (table[session][0] for table in (self._compared, self._asked) if session in table)
@@ -87,7 +89,11 @@ class SettingsComparison:
             if (compared := self._compared.get(session)) is not None and compared.digest == digest:
                 for setting, value in compared.values.items():
                     values.setdefault(setting, {})[peer.name] = value
-        found = (one for tree, key in sorted(values) for one in differences(self._trees[tree], key, values[tree, key]))
+        found = (
+            difference
+            for tree, key in sorted(values)
+            for difference in differences(self._trees[tree], key, values[tree, key])
+        )
         return tuple(islice(found, MAX_DIFFERENCES))
 
     def _unlike_peers(self) -> dict[int, tuple[Peer, int]]:

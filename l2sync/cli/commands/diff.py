@@ -86,12 +86,14 @@ def _ask(query: DiffQuery, socket: Path | None) -> tuple[msgspec.Raw, DiffReport
 def _lines(report: DiffReport) -> Iterator[str]:
     """The differences below their causes."""
     if report.result == "same":
-        yield f"no difference from {some_names(sorted({one.node for one in report.hosts if one.state == 'same'}))}"
+        equal_hosts = {result.node for result in report.hosts if result.state == "same"}
+        yield f"no difference from {some_names(sorted(equal_hosts))}"
     groups = dict[tuple[Cause, ...], list[tuple[str, str]]]()
-    for one in report.differences:
-        groups.setdefault(one.causes, []).append((_how(one), f"{one.tree}:{one.path or '/'}"))
+    for difference in report.differences:
+        row = _how(difference), f"{difference.tree}:{difference.path or '/'}"
+        groups.setdefault(difference.causes, []).append(row)
     for causes, rows in groups.items():
-        yield from (f"{one.node}: {one.text}" if one.node else one.text for one in causes)
+        yield from (f"{cause.node}: {cause.text}" if cause.node else cause.text for cause in causes)
         width = max(len(how) for how, _ in rows)
         yield from (f"  {how:<{width}}  {path}" for how, path in rows)
 
@@ -107,13 +109,14 @@ def _how(one: Difference) -> str:
 def _notes(report: DiffReport) -> Iterator[str]:
     """All that limits the result. Hosts with the same limit share a sentence."""
     alike = dict[tuple[str, str], list[str]]()
-    for one in report.hosts:
-        if one.state in ("not compared", "absent"):
-            alike.setdefault((f"{one.tree}: not compared with", f": {one.text}"), []).append(one.node)
-        elif one.text:
-            alike.setdefault((f"{one.tree}: unscanned changes may differ from", f": {one.text}"), []).append(one.node)
-        if one.more:
-            alike.setdefault((f"{one.tree}: more paths may differ on", ": name a directory"), []).append(one.node)
+    for result in report.hosts:
+        if result.state in ("not compared", "absent"):
+            alike.setdefault((f"{result.tree}: not compared with", f": {result.text}"), []).append(result.node)
+        elif result.text:
+            sentence = f"{result.tree}: unscanned changes may differ from", f": {result.text}"
+            alike.setdefault(sentence, []).append(result.node)
+        if result.more:
+            alike.setdefault((f"{result.tree}: more paths may differ on", ": name a directory"), []).append(result.node)
     yield from (f"{before} {some_names(hosts)}{after}" for (before, after), hosts in alike.items())
     if not report.hosts:
         yield "nothing was compared: no other host is known to have the tree"

@@ -32,8 +32,8 @@ def compare_hosts(agent: LocalAgent, tree: TreeSection, key: str, added: Sequenc
         lines = [f"{key} lacks that on {some_names(differing)}"] if differing else []
     else:
         found_differences = differences(tree, key, values)
-        differing = [host for one in found_differences for host in one.nodes]
-        lines = [difference_text(one) for one in found_differences]
+        differing = [host for difference in found_differences for host in difference.nodes]
+        lines = [difference_text(difference) for difference in found_differences]
     if differing and key in AGREED_KEYS:
         lines.append(f"Hosts sync {tree.name} only with those that have the same value")
     if unanswered:
@@ -48,8 +48,8 @@ def _ask(agent: LocalAgent, tree: str, key: str) -> tuple[dict[str, SettingValue
     with suppress(Failure):  # the change itself has succeeded
         if (status := agent.status()) is not None:
             found = agent.peer_trees(tree)
-            holders = {one.node: valid_settings(one.settings) for one in found.trees if one.name == tree}
+            holders = {listed.node: valid_settings(listed.settings) for listed in found.trees if listed.name == tree}
             values = {host: settings[key] for host, settings in holders.items() if key in settings}
-            away = (one.name for one in status.attendance.away if not one.trees or tree in one.trees)
+            away = (absent.name for absent in status.attendance.away if not absent.trees or tree in absent.trees)
             return values, sorted({*holders, *away, *found.unannounced} - values.keys())
     return None

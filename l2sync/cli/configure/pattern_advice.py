@@ -13,7 +13,7 @@ from l2sync.cli.base.output import say
 
 def key_warnings(tree: TreeSection, key: str) -> list[str]:
     """The warnings about the mistaken patterns of one key."""
-    return [f"warning: {one}" for one in status_warnings(tree) if one.startswith(f"{key}: ")]
+    return [f"warning: {warning}" for warning in status_warnings(tree) if warning.startswith(f"{key}: ")]
 
 
 def advise_on_patterns(tree: TreeSection, key: str, replaced: Sequence[object]) -> None:
@@ -24,7 +24,7 @@ def advise_on_patterns(tree: TreeSection, key: str, replaced: Sequence[object]) 
         say(
             [*warnings, "To correct it:", f"    {set_command(tree.name, key, corrected_patterns(tree, key))}"], err=True
         )
-    patterns = [one for one in WORK_FILES if not one.startswith("#")]
-    if key == "ignore" and all(one in replaced and one not in tree.ignore for one in patterns):
+    patterns = [pattern for pattern in WORK_FILES if not pattern.startswith("#")]
+    if key == "ignore" and all(pattern in replaced and pattern not in tree.ignore for pattern in patterns):
         warning = "warning: work files of package managers and editors are not ignored by this list. To ignore them:"
         say([warning, f"    {add_command(tree.name, key, WORK_FILES)}"], err=True)

@@ -88,7 +88,7 @@ def _ignore_file_faults(config: Config) -> Iterator[Fault]:
     status = running_status(config)
     running = {tree.name: tree.warnings for tree in status.trees} if status else {}
     for tree in config.trees:
-        nested = (one for one in running.get(tree.name, ()) if "/.l2syncignore, line " in one)
+        nested = (warning for warning in running.get(tree.name, ()) if "/.l2syncignore, line " in warning)
         for warning in (*ignore_file_warnings(tree), *nested):
             place, _, text = warning.partition(".l2syncignore, ")
             line, _, text = text.partition(": ")

@@ -182,7 +182,7 @@ def _notes(found: Preview) -> Iterator[str]:
         yield f"l2sync approve {name} sends them to the other hosts, l2sync restore {name} moves them to .l2sync/aside."
     if found.partial_source:
         yield f"{printable(found.compared_with)} has only a part of the tree, so hosts that are away may have more."
-    arriving = (*found.only_there, *(one.path for one in found.differing))
+    arriving = (*found.only_there, *(difference.path for difference in found.differing))
     if any(path.rpartition(b"/")[2] == b".l2syncignore" for path in arriving):
         yield "The other hosts have ignore files that this preview has not read. What they ignore is left as it is."
     if found.changing:

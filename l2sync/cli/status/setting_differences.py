@@ -15,11 +15,11 @@ _MAX_SHOWN = 3
 def setting_differences(differences: Sequence[SettingDifference], verbose: bool) -> Iterable[Block]:
     """The differences, as information: they may be intended, and no host knows which value is the right one."""
     shown = differences if verbose else differences[:_MAX_SHOWN]
-    for one in shown:
-        yield Text(f"{one.tree}: {difference_text(one)}. To align them, run there:", "dim")
-        yield Command(one.run_there, "dim")
+    for difference in shown:
+        yield Text(f"{difference.tree}: {difference_text(difference)}. To align them, run there:", "dim")
+        yield Command(difference.run_there, "dim")
         yield Text("or here:", "dim")
-        yield Command(one.run_here, "dim")
+        yield Command(difference.run_here, "dim")
     if len(shown) < len(differences):
         yield Text("more settings differ: l2sync status --verbose", "dim")
 
@@ -37,4 +37,4 @@ def difference_text(difference: SettingDifference) -> str:
 
 def _patterns_beyond(patterns: tuple[str, ...], others: tuple[str, ...]) -> list[str]:
     known = set(others)
-    return [one for one in patterns if one not in known and not one.startswith("#")]
+    return [pattern for pattern in patterns if pattern not in known and not pattern.startswith("#")]

@@ -74,8 +74,8 @@ class BatchPacing:
         if peer in batch.far:
             self.far.on_report(peer, report, now)
             return False
-        alike = (one for one in self._batches.values() if one.slow_receivers == batch.slow_receivers)
-        left = sum(one.batch_sender.left for one in alike)
+        alike = (other for other in self._batches.values() if other.slow_receivers == batch.slow_receivers)
+        left = sum(other.batch_sender.left for other in alike)
         return self.receivers.on_report(peer, report, left, batch.batch_sender.active_peers, now)
 
     def regroup(self, batch: OutgoingBatch, now: int) -> None:
@@ -143,7 +143,7 @@ class BatchPacing:
             return []
         # One chain serves all batches. A change for each would misdirect the frames that are on their way.
         under_way = [one for one in self._batches.values() if one.is_bulk and not one.batch_sender.finished]
-        receivers = batch.receivers().union(*(one.receivers() for one in under_way if not one.slow_receivers))
+        receivers = batch.receivers().union(*(other.receivers() for other in under_way if not other.slow_receivers))
         wanting, first = batch.batch_sender.active_peers, self.receivers.rates.cleared
         return cluster.relay_chain.route_bulk(receivers, wanting, now, first)
 
@@ -195,7 +195,7 @@ class BatchPacing:
             return True
         if batch.slow_receivers:
             earlier = takewhile(lambda one: one is not batch, self._batches.values())
-            return all(self.is_small(one) for one in earlier if one.slow_receivers & batch.slow_receivers)
+            return all(self.is_small(other) for other in earlier if other.slow_receivers & batch.slow_receivers)
         if batch.current_pass is not Pass.FAR:
             return True
         waiting = (one for one in self._batches.values() if one.current_pass is Pass.FAR and one.batch_sender.unsent)

@@ -275,7 +275,9 @@ class AntiEntropy(Component):
         if shared.scanned and not shared.found and shared.scan_parts is ScanParts.NONE:
             view = self._view(peer, shared)
             found = (view.differences(to_tree_piece(piece), listed=False) for piece in message.pieces)
-            pieces = [_without_unsendable(shared, view.piece(*place)) for one in found for place in one.deeper]
+            pieces = [
+                _without_unsendable(shared, view.piece(*place)) for difference in found for place in difference.deeper
+            ]
             self._send(shared, pieces, peer, now)
 
     def go_on(self, shared: SharedTree, now: int) -> None:

@@ -122,7 +122,7 @@ class DiffSide:
         peer_name: str,
         unscanned: Unscanned,
     ) -> None:
-        shared, peer = ctx.by_tag.get(tag), next((one for one in ctx.online() if one.name == peer_name), None)
+        shared, peer = ctx.by_tag.get(tag), next((peer for peer in ctx.online() if peer.name == peer_name), None)
         if shared is None:
             raise CannotCompare("it does not have the tree, or with other options")
         if peer is None or not _knows_part(shared, peer):

@@ -132,13 +132,13 @@ class DiffWalk:
     def _compare(self, path: TreePath, mine: Sketch | None, theirs: Sketch | None, halts: Iterable[Cause]) -> None:
         if mine is None or theirs is None:
             raise CannotCompare(_MALFORMED)
-        self.is_known |= any(any(one.entry) or one.kind is not Kind.TOMBSTONE for one in (mine, theirs))
+        self.is_known |= any(any(sketch.entry) or sketch.kind is not Kind.TOMBSTONE for sketch in (mine, theirs))
         how = _how(mine, theirs)
         is_minor = not how or (how == ("time",) and mine.kind is Kind.DIR)
         if is_minor and (mine.entry == theirs.entry or len(self._minor) > self.limit):
             return
-        said = dict.fromkeys((*halts, *mine.causes, *(as_said_by(one, self.peer) for one in theirs.causes)))
-        causes = tuple(one for one in said if one != IN_TRANSFER) or tuple(said) or (_PENDING,)
+        said = dict.fromkeys((*halts, *mine.causes, *(as_said_by(cause, self.peer) for cause in theirs.causes)))
+        causes = tuple(cause for cause in said if cause != IN_TRANSFER) or tuple(said) or (_PENDING,)
         missing_on = (self.own if mine.kind is Kind.TOMBSTONE else self.peer,) if how == ("missing",) else ()
         (self._minor if is_minor else self._found)[path] = Difference(
             self.tree, display_path(path), bytes(path), (self.peer,), how or ("version",), missing_on, causes
@@ -154,19 +154,19 @@ class DiffWalk:
 def merged(differences: Iterable[Difference]) -> list[Difference]:
     """One item for all hosts that differ alike at a path, in the order of trees and paths."""
     alike = dict[object, Difference]()
-    for one in sorted(differences, key=lambda one: (one.tree, steps(TreePath(one.path_base64)), one.hosts)):
-        is_theirs = one.missing_on == one.hosts
-        key = one.tree, one.path_base64, one.how, is_theirs, one.causes
-        hosts = alike[key].hosts + one.hosts if key in alike else one.hosts
-        alike[key] = replace(one, hosts=hosts, missing_on=hosts if is_theirs else one.missing_on)
+    for difference in sorted(differences, key=lambda one: (one.tree, steps(TreePath(one.path_base64)), one.hosts)):
+        is_theirs = difference.missing_on == difference.hosts
+        key = difference.tree, difference.path_base64, difference.how, is_theirs, difference.causes
+        hosts = alike[key].hosts + difference.hosts if key in alike else difference.hosts
+        alike[key] = replace(difference, hosts=hosts, missing_on=hosts if is_theirs else difference.missing_on)
     return list(alike.values())
 
 
 def _is_ignored(mine: Sketch | None, theirs: Sketch | None) -> bool:
     """Whether either host ignores all that the two have at a path. It may have no placeholder for that yet."""
-    sketches = [one for one in (mine, theirs) if one is not None]
-    kinds = {one.kind is Kind.DIR for one in sketches if one.kind is not Kind.TOMBSTONE} or {False, True}
-    return any(all(one.ignores[is_directory] for is_directory in kinds) for one in sketches)
+    sketches = [sketch for sketch in (mine, theirs) if sketch is not None]
+    kinds = {sketch.kind is Kind.DIR for sketch in sketches if sketch.kind is not Kind.TOMBSTONE} or {False, True}
+    return any(all(sketch.ignores[is_directory] for is_directory in kinds) for sketch in sketches)
 
 
 def _how(mine: Sketch, theirs: Sketch) -> tuple[str, ...]:
@@ -179,7 +179,7 @@ def _how(mine: Sketch, theirs: Sketch) -> tuple[str, ...]:
         return ("type",)
     if mine.aspects is None or theirs.aspects is None:
         return () if mine.face == theirs.face else ("changed",)
-    how = tuple(name for name, one, other in zip(ASPECTS, mine.aspects, theirs.aspects, strict=True) if one != other)
+    how = tuple(name for name, own, other in zip(ASPECTS, mine.aspects, theirs.aspects, strict=True) if own != other)
     return tuple(name for name in how if name != "time") or how
 
 

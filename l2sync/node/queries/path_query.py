@@ -182,8 +182,8 @@ class PathQueries(Component):
         self.ctx.emit(Answer(question.request, True, data=self._explanation(question, now)))
 
     def _explanation(self, question: _PathQuery, now: int) -> Explanation:
-        reports = [one for one in (question.mine, *question.reports.values()) if one and not _ignores(one)]
-        newest = newest_of(one.standing for one in reports if one.standing is not None)
+        reports = [report for report in (question.mine, *question.reports.values()) if report and not _ignores(report)]
+        newest = newest_of(report.standing for report in reports if report.standing is not None)
         nodes = [self._own_account(question, newest)]
         nodes += self._accounts(question, newest, now)
         agreeing = "same", "excluded", "ignored", "no tree", "unreachable"
@@ -192,7 +192,7 @@ class PathQueries(Component):
             question.shared.name,
             display_path(question.path),
             tuple(nodes),
-            next((version_info(one) for one in reports if one.standing is newest), None),
+            next((version_info(report) for report in reports if report.standing is newest), None),
             tuple(self.status_builder.locks(question.shared, question.path)),
             same and not any(node.state == "silent" for node in nodes),
         )

@@ -53,7 +53,7 @@ class PendingDeletions:
         """Returns the observations of a scan that may be sent now. Deletions that have to wait are held."""
         guard, known = shared.deletion_guard, shared.local_only.known
         listed = PackedObservations.of(seen)
-        standing = listed.without({one.path for one in listed.exceptions if one.kind is TOMBSTONE}).paths
+        standing = listed.without({entry.path for entry in listed.exceptions if entry.kind is TOMBSTONE}).paths
         if not shared.first or lost.vanished:  # a first scan finds no new files
             guard.scanned(size_of(shared.tree) - len(known), standing, lost, now)
         found = self._found_again(shared, standing, lost, now)

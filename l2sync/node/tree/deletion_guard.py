@@ -139,7 +139,8 @@ class DeletionGuard:
             return None
         lost = self._without_renamed(tree, self.window.lost(unpacked))
         counts = [(change, len(cohort)) for change, cohort in self.window.cohorts(lost) if change.at >= since]
-        if (first := next((one for one, count in reversed(counts) if self._too_much(count, one.size)), None)) is None:
+        first = next((change for change, count in reversed(counts) if self._too_much(count, change.size)), None)
+        if first is None:
             return None
         told = next(len(cohort - set(gone)) for change, cohort in self.window.cohorts(lost) if change is first)
         return self._loss(gone, first.size, told, begun=first.at)
@@ -175,7 +176,7 @@ class DeletionGuard:
         """Judge one scan that may show an earlier state, without the work files that were renamed onto older ones."""
         targets = set(map(likeness, older))
         missing = [path for path, old in gone.items() if likeness(old) not in targets]
-        lost, of = [*missing, *(one.path for one in older)], size_of(tree) - len(gone) + len(missing)
+        lost, of = [*missing, *(entry.path for entry in older)], size_of(tree) - len(gone) + len(missing)
         is_held = self._too_much(len(self.repacks.unpacked(tree, lost)), of)
         return self._loss(lost, of, 0, len(older)) if is_held else None
 

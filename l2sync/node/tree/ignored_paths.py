@@ -115,11 +115,13 @@ class IgnoredPaths:
         if not (candidates := self.rules.candidates(entries.paths)):
             return entries
         listed = entries.select([path in candidates for path in entries.paths])
-        paths = {one.path for one in listed if self.rules.covers(one.path, one.kind) and not self._meets_own(one)}
+        paths = {
+            entry.path for entry in listed if self.rules.covers(entry.path, entry.kind) and not self._meets_own(entry)
+        }
         ignored = entries.select([path in paths for path in entries.paths])
         self._add_placeholders(ignored)
         above = filter(None, map(self._tree.get, sorted(directories_above(ignored.alive().paths))))
-        files = [one for one in above if one.kind not in (Kind.DIR, Kind.TOMBSTONE) and one.host == host]
+        files = [entry for entry in above if entry.kind not in (Kind.DIR, Kind.TOMBSTONE) and entry.host == host]
         return entries.without(paths) + [moved_aside(file) for file in files]
 
     def _in_the_way(self, entries: PackedEntries) -> list[Entry]:
@@ -127,9 +129,9 @@ class IgnoredPaths:
         if not (leftovers := self.leftovers) or not (above := directories_above(leftovers).intersection(entries.paths)):
             return []
         listed = entries.select([path in above for path in entries.paths])
-        files = [one.path for one in listed if one.kind not in (Kind.DIR, Kind.TOMBSTONE)]
+        files = [entry.path for entry in listed if entry.kind not in (Kind.DIR, Kind.TOMBSTONE)]
         below = (path for path in sorted(leftovers - {*entries.paths}) if any(covers(file, path) for file in files))
-        return [as_written(one) for one in map(self._tree.get, below) if one is not None]
+        return [as_written(entry) for entry in map(self._tree.get, below) if entry is not None]
 
     def _meets_own(self, theirs: Entry) -> bool:
         """Whether the path has a living or a later entry here, as it can if a rule is only for one kind of file."""

@@ -16,16 +16,16 @@ def lingering_targets(targets: PackedTargets, result: CommitResult) -> list[Targ
     """
     if not (full := {path for path, reason in result.failed.items() if reason == ONLY_IGNORED}):
         return []
-    files = {one.entry.path for one in targets if one.entry.kind not in (Kind.DIR, Kind.TOMBSTONE)}
+    files = {target.entry.path for target in targets if target.entry.kind not in (Kind.DIR, Kind.TOMBSTONE)}
     paths = {path for path in full if files.isdisjoint((path, *ancestors(path)))}
     paths |= directories_above(paths).intersection(result.changed)
-    deletions = (one for one in targets if one.entry.deleted and one.entry.path in paths)
-    return [Target(lingering(one.entry), one.expected) for one in deletions]
+    deletions = (target for target in targets if target.entry.deleted and target.entry.path in paths)
+    return [Target(lingering(target.entry), target.expected) for target in deletions]
 
 
 def amended(first: CommitResult, targets: list[Target], second: CommitResult) -> CommitResult:
     """The result of a commit, after a second one has tried other targets at some of its paths."""
-    paths = {one.entry.path for one in targets}
+    paths = {target.entry.path for target in targets}
     changed = [path for path in first.changed if path not in paths] + second.changed
     failed = {path: reason for path, reason in first.failed.items() if path not in paths} | second.failed
     return CommitResult([*first.applied, *second.applied], changed, failed)

@@ -27,8 +27,12 @@ def make_durable(observations: Iterable[Observation], beneath: Beneath) -> None:
     seen = list(observations)
     if not seen:
         return
-    if len(seen) > FEW or any(_is_on_fuse(one.path, beneath) for one in seen) or not _one_by_one(seen, beneath):
-        sync_tree(beneath, (one.path for one in seen))
+    if (
+        len(seen) > FEW
+        or any(_is_on_fuse(observation.path, beneath) for observation in seen)
+        or not _one_by_one(seen, beneath)
+    ):
+        sync_tree(beneath, (observation.path for observation in seen))
 
 
 def sync_tree(beneath: Beneath, changed: Iterable[TreePath]) -> None:

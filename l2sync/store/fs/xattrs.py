@@ -118,13 +118,17 @@ class Xattrs:
         if the agent could not have set it, since the file may never have had it here.
         """
         unset = self.read_only.difference(dict(seen.xattrs)) if before.xattrs else ()
-        lacking = [one for one in before.attributes if one[0] in unset or not self.keeps(one[0])]
+        lacking = [
+            attribute for attribute in before.attributes if attribute[0] in unset or not self.keeps(attribute[0])
+        ]
         if not lacking:
             return seen
         same = (seen.kind, seen.uid, seen.gid) == (before.kind, before.uid, before.gid)
         whole = same and (seen.size, seen.chunks, seen.target) == (before.size, before.chunks, before.target)
         stays = dict.fromkeys(ACLS, same) | dict.fromkeys(SAMBA_ACLS, seen.kind is before.kind)
-        stay = [one for one in lacking if one[0].startswith(b"user.") or stays.get(one[0], whole)]
+        stay = [
+            attribute for attribute in lacking if attribute[0].startswith(b"user.") or stays.get(attribute[0], whole)
+        ]
         mode = before.mode if same and self.shown(before).mode == seen.mode else seen.mode
         return msgspec.structs.replace(seen, mode=mode, xattrs=tuple(sorted([*seen.xattrs, *stay])))
 

@@ -36,8 +36,8 @@ def without_ignored(rules: IgnoreRules, targets: Iterable[Target]) -> tuple[Pack
         return targets, []
     packed = zip(targets.files.paths, targets.expected, strict=True)
     kinds = {path: Kind.FILE for path, old in packed if path in candidates and old and not is_deletion(old)}
-    known = (one.expected for one in targets.exceptions if one.entry.path in candidates)
+    known = (target.expected for target in targets.exceptions if target.entry.path in candidates)
     kinds |= {old.path: old.kind for old in known if old is not None and not old.deleted}
     if not (ignored := {path for path, kind in kinds.items() if rules.covers(path, kind)}):
         return targets, []
-    return PackedTargets(one for one in targets if one.entry.path not in ignored), sorted(ignored)
+    return PackedTargets(target for target in targets if target.entry.path not in ignored), sorted(ignored)

@@ -120,7 +120,7 @@ class IgnoreMatcher:
         state = self._nested.revision, bool(self.removals)
         if self._frozen is None or self._frozen[0] != state:
             (texts, above), rules_of = self._nested.frozen(), self._set
-            if lines := [one.line for one in self._alone.patterns]:
+            if lines := [pattern.line for pattern in self._alone.patterns]:
                 texts[ROOT] = b"\n".join(lines)
             rules = IgnoreRules(
                 texts, lambda directory: rules_of(above(directory)), self._withheld, bool(self.removals)
@@ -262,7 +262,7 @@ class IgnoreMatcher:
         lines += [(_place(place), *fault) for place, faults in sorted(nested.bad.items()) for fault in faults]
         told += [f"{where}, line {at}: {_shown(line[:80])} is skipped: {why}" for where, at, line, why in lines]
         mistakes = [(ROOT, self._mistakes), *sorted(nested.mistakes.items())]
-        told += [f"{_place(place)}, {one}" for place, found in mistakes for one in found]
+        told += [f"{_place(place)}, {mistake}" for place, found in mistakes for mistake in found]
         more = len(told) - _MOST_WARNINGS
         self.warnings = (*told[:_MOST_WARNINGS], *([f"and {more:,} more"] if more > 0 else []))
 
