@@ -7,11 +7,10 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from l2sync.base.bounded_dict import BoundedDict
 from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import Repair
 
-from .pacer import _BATCHES, _MIN_QUANTUM, _OUTAGE, _Receiver
+from .pacer import _MIN_QUANTUM, _OUTAGE, _Receiver
 from .routed_pacer import RoutedPacer, _Path
 
 _FIRST_WINDOW = 256 << 10
@@ -54,14 +53,8 @@ class MeasuringPacer(RoutedPacer):
     hops: int = 0
     """The number of nodes that pass the data on to the last receiver."""
     _first_serial: int = 0
-    _batch_bytes: dict[int, int] = field(default_factory=lambda: BoundedDict(_BATCHES))
     _reported: Counter[int] = field(default_factory=Counter)
     """By receiver, the bytes that all its reports have covered."""
-
-    def on_sent(self, batch: int, last_serial: int, frames: int, size: int) -> None:
-        """Record that ``frames`` frames of a batch were sent, ``size`` bytes together, the last with this serial."""
-        self._batch_bytes[batch] = size + (self._batch_bytes[batch] if batch in self._by_batch else 0)
-        super().on_sent(batch, last_serial, frames, size)
 
     def speed_up(self, rate: float) -> None:
         """Go on at no less than this rate (bytes per second), and double it until there are losses."""
@@ -109,7 +102,8 @@ class MeasuringPacer(RoutedPacer):
         if frames <= 0 or got < 0:
             return None
         got = min(got, frames)
-        return Delivery(frames, got, got * self._batch_bytes[report.batch] / sent.frames, delay)
+        size = sent.bytes_of(before[0] + frames) - sent.bytes_of(before[0])
+        return Delivery(frames, got, size * got / frames, delay)
 
     def on_report(self, peer: int, report: Repair, now: int) -> None:
         """A receiver reports the last serial that it has processed, and how many symbols it got."""

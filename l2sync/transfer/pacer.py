@@ -65,21 +65,29 @@ class PacerSettings:
 class _Sent:
     """The frames of one batch that were sent, in runs of consecutive serials.
 
-    For each run: its last serial, and the number of frames up to its end.
+    For each run: its last serial, and the numbers of frames and of bytes up to its end.
     """
 
     began: int
     """When the first frame was sent (ns)."""
     serials: list[int] = field(default_factory=list)
     counts: list[int] = field(default_factory=list)
+    totals: list[int] = field(default_factory=list)
     frames: int = 0
 
-    def add(self, last_serial: int, frames: int) -> None:
+    def bytes_of(self, frames: int) -> float:
+        """The bytes of the first so many frames."""
+        at = min(bisect_left(self.counts, frames), len(self.counts) - 1)
+        count, total = (self.counts[at - 1], self.totals[at - 1]) if at else (0, 0)
+        return total + (self.totals[at] - total) * (frames - count) / (self.counts[at] - count)
+
+    def add(self, last_serial: int, frames: int, size: int) -> None:
+        self.totals.append(size + (self.totals[-1] if self.totals else 0))
         self.frames += frames
         self.serials.append(last_serial)
         self.counts.append(self.frames)
         if len(self.serials) > 8192:
-            del self.serials[:4096], self.counts[:4096]
+            del self.serials[:4096], self.counts[:4096], self.totals[:4096]
 
     def until(self, serial: int) -> int:
         """The number of frames with serials up to this one, which may be in the middle of a run."""
@@ -189,7 +197,7 @@ class Pacer:
             del self._serials[:4096], self._totals[:4096]
         sent = self._by_batch.get(batch) or _Sent(self._filled or 0)
         self._by_batch[batch] = sent
-        sent.add(last_serial, frames)
+        sent.add(last_serial, frames, size)
 
     def begin(self, peer: int, now: int, trip: int | None = None) -> None:
         """A receiver begins to get data: it does not count as behind yet. ``trip``: the round trip to it (ns)."""

@@ -200,6 +200,18 @@ def test_a_slow_host_that_returns_delays_no_rename(queue: int, routed: bool) -> 
 
 
 @deep
+def test_a_host_that_joins_during_a_transfer_and_so_changes_the_frame_size_is_not_slow() -> None:
+    world = cluster([FAST] * 3, SHALLOW)
+    world.kill(joiner := world.hosts[-1])
+    world.run(5 * SECOND)
+    world.write(world.hosts[0], b"large", noise(40 * MB))
+    world.run(1139 * MS)
+    world.start(joiner)
+    seconds_until(world, world.hosts, b"large")
+    assert "Mbit/s" not in diagnoses(world)
+
+
+@deep
 def test_a_slow_host_is_not_flooded_with_what_it_has() -> None:
     world = cluster((FAST, FAST))
     _, fast, slow = world.hosts
