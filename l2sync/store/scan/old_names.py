@@ -7,11 +7,12 @@ That row and the disk tell all that is needed, also after a restart.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Kind, Observation, TreePath, ancestors, directories_above, name
+from l2sync.modtree.opened_directory import opens
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature, signed_ctime, signed_inode, signed_mtime, signed_size
@@ -71,12 +72,15 @@ class OldNames:
             has_news = self._note_failures(directories, found, unnamed, unreadable)
             seen = {path: one for path, (_, one) in reported.items() if path not in self.held} if has_news else {}
             seen |= {one.path: one for one in found.observations}
-            waiting = dict(self._waiting(directories, seen.values(), found.opened)) if self._failing else {}
+            waiting = dict(self._waiting(directories, seen.values())) if self._failing else {}
+        openings = {top: new for path, new in waiting.items() for top in ancestors(path) if top in found.opened}
+        openings = {top: new for top, new in openings.items() if top in seen and self._only_opens(seen[top])}
+        waiting |= openings
         self.retracted = frozenset(path for path in waiting if path in reported and path not in self.held)
         kept = {path: new for path, new in self.held.items() if path in unreadable and path not in found.signatures}
         found.unsettled.update(path for path, new in kept.items() if new not in self._failing)
         self.held = kept | {path: new.path for path, new in waiting.items()}
-        return {path: _reason(new) for path, new in waiting.items() if path not in unnamed}
+        return {path: _reason(new, path in openings) for path, new in waiting.items() if path not in unnamed}
 
     def _note_failures(
         self,
@@ -103,10 +107,8 @@ class OldNames:
             self._failing[path] = new._replace(is_listed=path not in found.unreadable, reason=reason)
         return has_news
 
-    def _waiting(
-        self, directories: Directories, seen: Iterable[Observation], opened_paths: Set[TreePath]
-    ) -> Iterator[tuple[TreePath, _NewName]]:
-        """The deletions that wait, and the observations that would remove or open a directory above one."""
+    def _waiting(self, directories: Directories, seen: Iterable[Observation]) -> Iterator[tuple[TreePath, _NewName]]:
+        """The deletions that wait, and the observations that would remove a directory above one."""
         removals = {one.path: one for one in seen if one.kind is not Kind.DIR}
         if not (gone := [path for path, one in removals.items() if one.deleted]):
             return
@@ -124,9 +126,12 @@ class OldNames:
                         break
         if unlisted := {path: new for path, new in moved.items() if not (new.inode or new.is_listed)}:
             moved |= {path: unlisted[top] for path in gone for top in ancestors(path) if top in unlisted}
-        revealing = removals.keys() | opened_paths
-        yield from ((top, new) for path, new in moved.items() for top in ancestors(path) if top in revealing)
+        yield from ((top, new) for path, new in moved.items() for top in ancestors(path) if top in removals)
         yield from moved.items()
+
+    def _only_opens(self, directory: Observation) -> bool:
+        """Whether a directory's new rights shut nobody out. Else they can't wait: new files rely on them."""
+        return directory.kind is Kind.DIR and not opens(directory, self._index.entry(directory.path))
 
     def _is_known(self, new: _NewName) -> bool:
         """Whether other hosts have the file at that path already, as a hard link."""
@@ -154,5 +159,7 @@ def _birth_time(directories: Directories, path: TreePath) -> int:
         return 0
 
 
-def _reason(new: _NewName) -> str:
-    return f"its deletion waits for the new name {display_path(new.path)}: {new.reason}"
+def _reason(new: _NewName, is_opening: bool) -> str:
+    return (
+        f"its {'opening' if is_opening else 'deletion'} waits for the new name {display_path(new.path)}: {new.reason}"
+    )

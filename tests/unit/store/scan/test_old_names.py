@@ -55,6 +55,21 @@ def test_only_the_deletions_of_the_failed_file_and_its_directory_wait(a, failing
     assert deleted(a.scan(*a.store.unsettled)) == {b"docs", b"docs/1"} and not a.store.unreadable
 
 
+@pytest.mark.parametrize(("group", "mode", "waits"), [(8, 0o755, True), (33, 0o750, False)])
+def test_a_directory_above_an_old_name_waits_if_it_only_opens(a, failing, group, mode, waits):
+    os.chown(a.root / "docs", 0, 8)
+    os.chmod(a.root / "docs", 0o750)
+    a.scan()
+    failing.add(b"new")
+    (a.root / "docs/1").rename(a.root / "new")
+    os.chown(a.root / "docs", 0, group)
+    os.chmod(a.root / "docs", mode)
+    assert (b"docs" not in {entry.path for entry in a.scan()}) == waits
+    assert a.store.unreadable.get(b"docs", "").startswith("its opening waits for the new name new") == waits
+    failing.clear()
+    assert {entry.path for entry in a.scan()} == {b"new", b"docs/1", *[b"docs"] * waits}
+
+
 def test_all_waits_that_was_in_a_directory_which_cannot_be_read(a, failing):
     failing.add(b"new")
     (a.root / "docs").rename(a.root / "new")
