@@ -487,7 +487,12 @@ class TrueWords(Judge):
             return "the peer's disk was replaced, and it is not missed yet"
         if act is None:
             return None
-        if self.by_release(act.time, act.host) and self.world.troubled(self.world.hosts[act.host], act.time, "full"):
+        writer = self.world.hosts[act.host]
+        if (
+            writer.released
+            and writer in self.world.needing_full_scan()
+            and self.world.troubled(writer, act.time, "full")
+        ):
             return "0.2.0 overlooks a change that it meets while its index is full"
         standing = self.record.disks[other.number].view.get(act.path)
         twins = (one for one in self.record.by_path[act.path] if one.is_concurrent(act) and one.after == standing)

@@ -350,6 +350,7 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
     for act in heads:
         # A host whose own change has revoked the same shows no arrival, and may have granted it again on purpose.
         equal = [other for other in setters if other.host != act.host and other.after == act.after]
+        equal = [other for other in equal if abs(other.time - act.time) < SECOND]
         later = (other for other in setters if other.number > act.number or any(map(other.follows, equal)))
         again = frozenset().union(*(granted[other] for other in later))
         yield not found & revoked[act] & grants(base.after) - again, f"is {state}, against {act}", None
