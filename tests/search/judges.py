@@ -488,11 +488,8 @@ class TrueWords(Judge):
         if act is None:
             return None
         writer = self.world.hosts[act.host]
-        if (
-            writer.released
-            and writer in self.world.needing_full_scan()
-            and self.world.troubled(writer, act.time, "full")
-        ):
+        had_full_index = writer.released and writer in self.world.needing_full_scan()
+        if had_full_index and self.world.troubled(writer, act.time, "full"):
             return "0.2.0 overlooks a change that it meets while its index is full"
         standing = self.record.disks[other.number].view.get(act.path)
         twins = (one for one in self.record.by_path[act.path] if one.is_concurrent(act) and one.after == standing)

@@ -160,6 +160,5 @@ def _birth_time(directories: Directories, path: TreePath) -> int:
 
 
 def _reason(new: _NewName, is_opening: bool) -> str:
-    return (
-        f"its {'opening' if is_opening else 'deletion'} waits for the new name {display_path(new.path)}: {new.reason}"
-    )
+    change = "opening" if is_opening else "deletion"
+    return f"its {change} waits for the new name {display_path(new.path)}: {new.reason}"
