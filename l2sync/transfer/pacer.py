@@ -164,7 +164,7 @@ class Pacer:
     _by_batch: dict[int, _Sent] = field(default_factory=lambda: BoundedDict(_BATCHES))
     _receivers: dict[int, _Receiver] = field(default_factory=dict)
     _losses: deque[float] = field(default_factory=lambda: deque(maxlen=16))
-    _delivered: deque[float] = field(default_factory=lambda: deque(maxlen=_RECENT_ROUNDS))
+    _delivered: deque[float] = field(default_factory=lambda: deque(maxlen=_RECENT_ROUNDS), init=False)
     _lagging: set[int] = field(default_factory=set)
     _round_at: int = 0
     _round_loss: float = 0.0
