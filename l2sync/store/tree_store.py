@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
+from itertools import compress
 from pathlib import Path
 from typing import Any
 
@@ -634,8 +635,9 @@ def run_commit(
     targets, ignored = without_ignored(rules := store.ignore_rules.in_force(), targets)
     result = store.commit(key, targets, last)
     result.changed += ignored
-    if removals := store.ignore_rules.removals:
-        removals.note_deleted(entry.path for entry in result.applied if entry.deleted)
+    if store.ignore_rules.has_nested_files:
+        applied = PackedEntries.of(result.applied)
+        store.ignore_rules.forget(list(compress(applied.paths, map(is_deletion, applied.items))))
     if not rules or not (lingering := lingering_targets(targets, result)):
         return result, ()
     second = store.commit((key[0], 0), lingering)  # the batch may have ended

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -91,13 +91,14 @@ class TreeScans:
         self.scheduler.request(paths, done, unlisted=unlisted)
         self.act()
 
-    async def await_removals(self) -> bool:
-        """Wait until the removed ignore patterns can end, and make a scan pending. Returns whether there are any."""
-        if not self._removals_at:
-            return False
-        await trio.sleep(max(0, max(self._removals_at) - self._clock()) / SECOND)
-        self.scheduler.pending.report(_ANY_PATH, self._clock())
-        return True
+    async def await_removals(self, scan_pending: Callable[[], Awaitable[object]]) -> None:
+        """Wait until the removed ignore patterns have ended. A scan may find that their delay was prolonged."""
+        awaited = None
+        while self._removals_at and self._removals_at is not awaited:
+            awaited = self._removals_at
+            await trio.sleep(max(0, max(awaited) - self._clock()) / SECOND)
+            self.scheduler.pending.report(_ANY_PATH, self._clock())
+            await scan_pending()
 
     def act(self) -> None:
         """Carry out the scheduler's effects. An effect may cause further inputs."""

@@ -186,9 +186,11 @@ class TreeWatch:
             paths = await self.tree_executor.worker.run(lambda: unreported_paths(self.tree_executor.store))
             if paths is None or paths:
                 await self.scan(paths)
+        await self._scan_pending()
+        await self._scans.await_removals(self._scan_pending)
+
+    async def _scan_pending(self) -> None:
         await self._wait(lambda done: self.scheduler.flush(done, self._clock()))
-        if await self._scans.await_removals():
-            await self._wait(lambda done: self.scheduler.flush(done, self._clock()))
 
     async def _hear_all(self) -> int:
         """Make all changes up to now pending, or scan them; returns the number of differences. Raises as `see_all`."""

@@ -141,6 +141,11 @@ class IgnoreMatcher:
         is_missing = self._file.approve_deletion() if path == FILE else self._nested.approve_deletion(parent(path))
         return "its patterns no longer apply on this host" if is_missing else None
 
+    @property
+    def has_nested_files(self) -> bool:
+        """Whether an ignore file below the root has patterns in force."""
+        return self._nested.any_patterns
+
     def forget(self, deleted: Collection[TreePath]) -> None:
         """These paths are gone, and with them their ignore files. Else those would apply to what peers put there."""
         self.removals.note_deleted(deleted)

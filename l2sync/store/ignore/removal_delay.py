@@ -14,7 +14,7 @@ from l2sync.modtree import ROOT, TreePath
 from l2sync.modtree.paths import directories_above
 from l2sync.modtree.patterns import read_patterns
 
-_MAX_PROLONGED = 300 * SECOND
+_MAX_PROLONGED = 30 * SECOND
 """How long deletions in a directory can keep the patterns of its missing file. Some directories always have some."""
 
 

@@ -13,7 +13,7 @@ import pytest
 
 from tests.integration.test_preview import preview
 from tests.integration.test_tree_command import l2sync
-from tests.rig.agents import Agent, Cluster
+from tests.rig.agents import Agent, Cluster, wait
 
 from .judge import complaints, differences, logged_errors
 from .test_joining_host import warnings
@@ -155,6 +155,24 @@ def test_secrets_stay_on_their_hosts_when_their_directory_goes_with_its_ignore_f
         assert texts(three, f"{place}/.env") == [None, "of 1", "of 2"] and not (writer.tree / place).exists()
     assert texts(three, "new/.env") == ["of 0", None, None]
     assert_healthy(three)
+
+    for agent in restarted, editor:
+        (agent.tree / "slow/.env").unlink()
+    assert wait(lambda: not any((agent.tree / "slow").exists() for agent in three.agents), 30)
+    put(writer, "slow/.env", "shared")
+    three.flush()
+    assert texts(three, "slow/.env") == ["shared"] * 3
+
+
+def test_flush_waits_for_the_patterns_of_a_removed_ignore_file_while_deletions_go_on(three: Cluster) -> None:
+    writer = three.agents[0]
+    for name in ".l2syncignore", *"01234567":
+        put(writer, f"app/{name}", "/own\n")
+    put(writer, "app/own", "of 0")
+    start_with_a_site(three, three.agents)
+    (writer.tree / "app/.l2syncignore").unlink()
+    with subprocess.Popen(["sh", "-ec", "for part in app/[0-7]; do rm $part; sleep 1; done"], cwd=writer.tree):
+        assert writer.ask("flush").returncode == 0 and texts(three, "app/own") == ["of 0"] * 3
 
 
 def test_secrets_stay_on_their_hosts_while_an_ignore_file_is_saved(three: Cluster) -> None:
