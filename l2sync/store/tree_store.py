@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
-from itertools import compress
 from pathlib import Path
 from typing import Any
 
@@ -636,8 +635,7 @@ def run_commit(
     result = store.commit(key, targets, last)
     result.changed += ignored
     if store.ignore_rules.has_nested_files:
-        applied = PackedEntries.of(result.applied)
-        store.ignore_rules.forget(list(compress(applied.paths, map(is_deletion, applied.items))))
+        store.ignore_rules.forget(PackedEntries.of(result.applied).deleted_paths())
     if not rules or not (lingering := lingering_targets(targets, result)):
         return result, ()
     second = store.commit((key[0], 0), lingering)  # the batch may have ended
