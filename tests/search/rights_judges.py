@@ -516,7 +516,8 @@ class Disclosure(Judge):
             late = [act for act in blind if self.world.had_before(host, write, act.time)]
             changed = [act for act in changed if act not in late]
         # Of equal acts, the record takes the earliest for the one that has arrived. It may have been a later one.
-        equal = [act for act in changed if (one := disk.shown.get(act.path)) and act.follows(one)]
+        shown = {act: disk.shown[act.path] for act in changed if act.path in disk.shown}
+        equal = [act for act, first in shown.items() if act.follows(first) or self.record.void.get(first) == NOT_JOINED]
         equal = [act for act in equal if act.after == disk.view.get(act.path)]
         if any(one.is_concurrent(write) for one in equal for write in writes):
             return True
