@@ -257,6 +257,9 @@ class Record:
         alike = [one for one in self.by_path[act.path] if one.after is not None and one.after.kind == act.after.kind]
         unseen = [one for one in alike if not act.follows(one)]
         merged = [act, *(one for one in alike if any(map(one.is_concurrent, unseen)))]
+        rivals = (other for other in self.by_path[act.path] if other.after and other.is_concurrent(act))
+        if act.is_of_rights and any(other.after.kind != act.after.kind for other in rivals):
+            merged += (other for other in alike if other.after == act.before)  # a grant beside a replacement is lost
         return [*(one.after for one in merged), *(state for one in alike for state in self.withheld.get(one, ()))]
 
     def is_destroyed(self, act: Act) -> bool:
