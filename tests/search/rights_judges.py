@@ -181,7 +181,18 @@ class Access(Judge):
                     doubt = doubt or (self._by_lost_state(after, acts, current) if refused else None)
                 is_rejoining = refused and all(_precedes_rejoin(self.world, act) for act in current)
                 doubt = doubt or (NOT_JOINED if is_rejoining else None)
+                doubt = doubt or (self._by_rollback(host, after, acts) if refused else None)
                 self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
+
+    def _by_rollback(self, host: Host, state: State, acts: list[Act]) -> str | None:
+        """The exemption for former rights that a joining host gets from one whose disk was just set back."""
+        world, since = self.world, self.world.now - _JOINING
+        is_joining = host.joining and (host.joined_at is None or host.joined_at >= since)
+        rolled_back = {world.hosts[op.host] for op in world.scenario.operations if op.do == "rollback"} - {host}
+        is_former = any(act.after.rights == state.rights for act in acts)
+        if is_joining and is_former and any(world.troubled(other, since, "replaced") for other in rolled_back):
+            return "a joining host takes the first member's version, although that member was rolled back"
+        return None
 
     def _by_lost_state(self, state: State, acts: list[Act], current: list[Act]) -> str | None:
         """The exemption for former rights that a host had when its user wrote into the directory, without a history."""
