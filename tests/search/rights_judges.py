@@ -68,11 +68,18 @@ def _precedes_rejoin(world: World, act: Act) -> bool:
     return is_changed and any(not start < (host.joined_at or 0) < act.time for start in starts)
 
 
+def _is_unsent_at_rejoin(world: World, act: Act) -> bool:
+    """Whether a host has restarted with other exclusions before an act of its user had reached all hosts."""
+    is_changed = any((op.do, op.host) == ("exclude", act.host) for op in world.scenario.operations)
+    stops = (trouble.start for trouble in world.troubles if trouble.host.number == act.host and trouble.kind == "down")
+    return is_changed and any(act.time <= stop and not world.was_everywhere(act, stop) for stop in stops)
+
+
 def _may_be_unknown(world: World, host: Host, act: Act) -> bool:
     """Whether a host that opens a directory may be unable to know what an act has put below it on this host."""
     above = (world.hosts[one.host] for path in ancestors(act.path) for one in world.record.by_path[path])
     is_excluded = any(one.has_excluded(act.path) for one in (host, *above))
-    is_rejoining = act.host == host.number and _precedes_rejoin(world, act)
+    is_rejoining = act.host == host.number and (_precedes_rejoin(world, act) or _is_unsent_at_rejoin(world, act))
     return is_excluded or is_rejoining or host.joining or host.in_doubt or act in world.record.void
 
 
