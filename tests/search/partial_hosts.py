@@ -84,10 +84,14 @@ class PartialWorld(World):
         before = host.disk.inodes
         acts = super().user_acted(host, by_command)
         places = {inode: path for path, inode in host.disk.inodes.items()}
-        for act in acts if host.exclude else ():
+        restarts = (op for op in self.scenario.operations if (op.do, op.host) == ("exclude", host.number))
+        # An agent that is down sees the rename with the patterns of a later start.
+        later = [pattern for op in restarts for pattern in op.other.split()] if host.agent is None else []
+        patterns = host.exclude or later
+        for act in acts if patterns else ():
             new = places.get(before.get(act.path), act.path)
             if new != act.path and act.before is not None and act.before.kind == "dir":
-                self.renames.append(Rename(act, acts, new, ExcludeRules(host.exclude)))
+                self.renames.append(Rename(act, acts, new, ExcludeRules(patterns)))
         return acts
 
     def agent_worked(self, host: Host, commanded: bool) -> None:
