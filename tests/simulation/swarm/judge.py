@@ -298,10 +298,15 @@ def _only_chmod_of(world: World, chmod: Entry, other: Entry) -> bool:
     return content is not None and other.version.counter(content[0]) >= content[1]
 
 
-def _without_chmods(world: World, latest: list[Entry]) -> list[Entry]:
-    """The versions that may stand. A chmod yields to a concurrent edit, touch or deletion of the same file."""
+def _without_chmods(world: World, latest: list[Entry], stands: Entry | None) -> list[Entry]:
+    """The versions that may stand. A chmod yields to a concurrent edit, touch or deletion of the same file.
+
+    It need not if that was made on a host that had yet to join, and so defers to the cluster.
+    """
 
     def yields(one: Entry, other: Entry) -> bool:
+        if stands is not None and stands.dot == one.dot and other.dot in world.ledger.unjoined:
+            return False
         return (
             _only_chmod_of(world, one, other) and not _only_chmod_of(world, other, one) and one.look() != other.look()
         )
@@ -364,7 +369,7 @@ def _as_the_rules_say(world: World) -> None:
         latest = [e for e in written.values() if not any(_saw(other, e) for other in written.values())]
         if not latest:
             raise Violation(f"in a circle: each version of {path!r} was written in knowledge of another")
-        latest = _without_chmods(world, latest)
+        latest = _without_chmods(world, latest, final.get(path))
         wanted, stands = max(latest, key=_rank), final.get(path)
         if stands is not None and stands.lingers:
             if not any(parent(other) == path and not one.deleted for other, one in final.items() if other != ROOT):
