@@ -74,7 +74,8 @@ class DiskHistory:
     def _keeps_old_names(self, last: int) -> bool:
         """Whether enough of the names of each state of about a minute ago have stood ever since."""
         time = self._moments[last].time - MINUTE
-        for first in range(self._index(time - self._lag), min(last, self._index(time + REST)) + 1):
+        latest = max(time + REST, self._moments[0].time + self._lag)  # all that the first scan finds is old
+        for first in range(self._index(time - self._lag), min(last, self._index(latest)) + 1):
             old, *later = (moment.entries for moment in self._moments[first : last + 1])
             missing = len(old) - len(set(old).intersection(*later))
             if min(map(len, (old, *later))) < self._least or missing * 100 > self._percent * len(old):
