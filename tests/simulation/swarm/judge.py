@@ -298,6 +298,12 @@ def _only_chmod_of(world: World, chmod: Entry, other: Entry) -> bool:
     return content is not None and other.version.counter(content[0]) >= content[1]
 
 
+def _content_had_lost(world: World, chmod: Entry, other: Entry) -> bool:
+    """Whether the content of which a version has changed only the mode had lost to the other, before they met."""
+    merges = (merged for merged in world.ledger.version_log.indexed[chmod.path] if merged.dot == other.dot)
+    return any(_only_chmod_of(world, chmod, merged) and not _saw(merged, chmod) for merged in merges)
+
+
 def _without_chmods(world: World, latest: list[Entry], stands: Entry | None) -> list[Entry]:
     """The versions that may stand. A chmod yields to a concurrent edit, touch or deletion of the same file.
 
@@ -307,6 +313,8 @@ def _without_chmods(world: World, latest: list[Entry], stands: Entry | None) -> 
     def yields(one: Entry, other: Entry) -> bool:
         if stands is not None and stands.dot == one.dot and other.dot in world.ledger.unjoined:
             return False
+        if stands is not None and stands.dot == other.dot and _content_had_lost(world, one, other):
+            return True
         return (
             _only_chmod_of(world, one, other) and not _only_chmod_of(world, other, one) and one.look() != other.look()
         )
