@@ -198,7 +198,8 @@ class Access(Judge):
         """The exemption for former rights that a joining host gets from one whose disk was just set back."""
         world, since = self.world, self.world.now - _JOINING
         is_joining = host.joining and (host.joined_at is None or host.joined_at >= since)
-        rolled_back = {world.hosts[op.host] for op in world.scenario.operations if op.do == "rollback"} - {host}
+        targets = (world.hosts[op.host] for op in world.scenario.operations if op.do == "rollback")
+        rolled_back = [other for other in targets if other is not host]
         is_former = any(act.after.rights == state.rights for act in acts)
         if is_joining and is_former and any(world.troubled(other, since, "replaced") for other in rolled_back):
             return "a joining host takes the first member's version, although that member was rolled back"
