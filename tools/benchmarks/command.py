@@ -46,6 +46,8 @@ def _dispatch(words: list[str]) -> int:
         everything = not options.scenarios
         source = everything or any(name.startswith("source") for name in options.scenarios)
         return machine.install(options.peers, options.plot is not None or everything, source)
+    if shutil.which("rsync") is None:
+        raise LabError("comparing the trees needs rsync; tools/bench --install installs it")
     peers = [*(PEERS[name] for name in options.peers), *set_up_builds(options.command, options.against)]
     if unknown := set(options.once).difference(kind.name for kind in peers):
         print(f"tools/bench: --once: {min(unknown)!r} is not among the peers", file=sys.stderr)

@@ -42,9 +42,8 @@ def description() -> str:
 
 def install(peers: Sequence[str], picture: bool, source_tree: bool) -> int:
     """Install what the peers lack, from Debian, what pictures need, and the source tree; returns an exit status."""
-    packages = sorted({package for name in peers for package in PEERS[name].missing().values()})
-    if shutil.which("ethtool") is None:
-        packages.append("ethtool")
+    needed = {package for name in peers for package in PEERS[name].missing().values()}
+    packages = sorted(needed | {program for program in ("ethtool", "rsync") if shutil.which(program) is None})
     if source_tree and not source.ARCHIVE.exists():
         packages.append(source.PACKAGE)
     if packages:

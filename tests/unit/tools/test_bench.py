@@ -21,7 +21,7 @@ from tests.rig.agents import PATIENCE_S
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tools"))
 
-from benchmarks import builds, stream  # noqa: E402
+from benchmarks import builds, command, stream  # noqa: E402
 from benchmarks.measure import Sizes  # noqa: E402
 from benchmarks.meters import Metered, sampling  # noqa: E402
 from benchmarks.peers import PEERS  # noqa: E402
@@ -207,3 +207,9 @@ def test_what_a_stream_received_is_told_for_any_stretch_of_time(tmp_path: Path) 
 def test_every_scenario_has_a_peer_and_every_peer_scenarios_that_exist() -> None:
     known = {name for peer in PEERS.values() for name in peer.scenarios}
     assert known == set(SCENARIOS)
+
+
+def test_without_rsync_nothing_is_measured_and_the_remedy_is_named(monkeypatch, tmp_path, capsys):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert command.main(["--peers", "l2sync", "tree"]) == 2
+    assert "needs rsync; tools/bench --install" in capsys.readouterr().err
