@@ -70,15 +70,15 @@ class Conclusions:
         seen, sig, before = sighting.seen, sighting.signature, sighting.before
         self.concluded.add(seen.path)
         same = before is not None and before.same_state(seen)
-        if before is not None and not same and (children := self._leftover_children(sighting, before)) is not None:
+        children = None if before is None or same else self._leftover_children(sighting, before)
+        if before is not None and children is not None:
             seen, same = replace(seen, mtime_ns=before.mtime_ns), True
-            if not children:  # a report without a change has the node try the removal again
-                self.conclude_new({seen.path: (sig, seen)})
         if same and self._is_rename_target(sighting):
             rewritten_paths(self.found).add(seen.path)
         elif same and not self.reported_otherwise(seen.path):
             self.found.refreshed.append((seen.path, sig))
-            return
+            if children != 0:  # else a report without a change has the node try the removal again
+                return
         elif before is not None and rights(before) != rights(seen) and self._has_kept_inode(sighting, before):
             seen = ChangedInPlace(*astuple(seen))
         self.conclude_new({seen.path: (sig, seen)})
