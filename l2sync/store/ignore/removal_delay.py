@@ -12,7 +12,7 @@ from typing import NamedTuple
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, TreePath
 from l2sync.modtree.paths import directories_above
-from l2sync.modtree.patterns import read_patterns
+from l2sync.modtree.patterns import pattern_lines, read_patterns
 
 _MAX_PROLONGED = 30 * SECOND
 """How long deletions in a directory can keep the patterns of its missing file. Some directories always have some."""
@@ -77,5 +77,8 @@ def _with_added(old: bytes, new: bytes) -> bytes | None:
     former, lines = ([pattern.line for pattern in read_patterns(text)[0]] for text in (old, new))
     if (known := set(former)).issubset(lines):
         return None
-    first = next((at for at, line in enumerate(lines) if line not in known), None)
-    return old if first is None else b"\n".join([old, b"# l2sync: precious", *lines[first:], b""])
+    if (first := next((at for at, line in enumerate(lines) if line not in known), None)) is None:
+        return old
+    appended = set(lines[first:])  # the last match decides, so a repeated pattern would only count toward the limits
+    kept = [line for _, line in pattern_lines(old) if line not in appended]
+    return b"\n".join([*kept, b"# l2sync: precious", *lines[first:], b""])
