@@ -635,7 +635,7 @@ def run_commit(
     result = store.commit(key, targets, last)
     result.changed += ignored
     if store.ignore_rules.has_nested_files:
-        store.ignore_rules.forget(PackedEntries.of(result.applied).deleted_paths())
+        store.ignore_rules.note_commit(targets.entries(), PackedEntries.of(result.applied), result.failed)
     if not rules or not (lingering := lingering_targets(targets, result)):
         return result, ()
     second = store.commit((key[0], 0), lingering)  # the batch may have ended

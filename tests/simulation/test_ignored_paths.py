@@ -7,12 +7,14 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
 from l2sync.modtree import ROOT, TreePath
 from l2sync.node.api import Committed, Prepare, WhyRequest
 from l2sync.store import TreeOptions
+from l2sync.store.ignore import removal_delay
 from tests.rig.world import SECOND, Host
 
 from .mass_deletions import flushed
@@ -326,6 +328,33 @@ def test_a_deleted_directory_that_stays_keeps_the_patterns_of_its_ignore_file(si
     site.rest()
     assert not store.warnings
     assert site.texts("app/cache/own") == ["of 1"] * 3
+
+
+@pytest.mark.parametrize("obstacle", ["link", "fifo"])
+def test_a_directory_that_cannot_be_removed_keeps_the_patterns_of_its_ignore_file(site, monkeypatch, obstacle):
+    site.put(0, "app/.l2syncignore", "own\n")
+    site.rest()
+    site.put(1, "app/cache/own", "secret")
+    site.rest()
+    monkeypatch.setattr(removal_delay, "time", SimpleNamespace(monotonic_ns=lambda: site.now))
+    first, second = (disk.root for disk in site.disks[:2])
+    site.disks[1].store.ignore_rules.removals.delay_ns = 3 * SECOND
+    if obstacle == "link":
+        (first / "app").rename(first / "app-v1")
+        (first / "app").symlink_to("app-v1")
+    else:
+        os.mkfifo(second / "app/cache/fifo")
+        site.rest()
+        site.remove(0, "app")
+    for _ in range(12):
+        site.scan_all()
+    assert site.texts("app/cache/own") == [None, "secret", None] and not site.copies()
+    assert site.hosts[1].node.status(site.now).reasons
+
+    site.remove(1, "app")
+    site.rest()
+    assert [(disk.root / "app").is_symlink() for disk in site.disks] == [obstacle == "link"] * 3
+    assert not (store := site.disks[1].store).warnings and not store.ignore_rules(TreePath(b"app/own"), False)
 
 
 @pytest.mark.parametrize("is_running", [True, False])

@@ -9,9 +9,10 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 
-from l2sync.modtree import PRIVATE, ROOT, TreePath, ancestors, is_too_long, name, parent
+from l2sync.modtree import PRIVATE, ROOT, Kind, TreePath, ancestors, directories_above, is_too_long, name, parent
 from l2sync.modtree.exclude_rules import ExcludeRules
 from l2sync.modtree.ignore_rules import NO_RULES, IgnoreRules
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.pattern_mistakes import mistakes_in
 from l2sync.modtree.patterns import MOST_BYTES, Pattern, read_patterns
 from l2sync.modtree.rule_set import Rules
@@ -152,6 +153,21 @@ class IgnoreMatcher:
         for path in deleted if self._nested.any_patterns else ():
             self._nested.forget(path)
             self.removals.forget(path)
+
+    def note_commit(self, wanted: PackedEntries, applied: PackedEntries, failed: Collection[TreePath]) -> None:
+        """End the patterns of the directories that a commit has removed, and keep those of any that it failed to."""
+        self.removals.note_deleted(applied.deleted_paths())
+        for place in self._removed_places(applied):
+            self._nested.forget(place)
+            self.removals.forget(place)
+        if failed:
+            for place in directories_above(failed).union(failed).intersection(self._removed_places(wanted)):
+                self._nested.orphan(place)
+
+    def _removed_places(self, entries: PackedEntries) -> list[TreePath]:
+        """The directories with an ignore file that these entries delete or replace."""
+        at_places = entries.select([path in self._nested for path in entries.paths])
+        return [entry.path for entry in at_places if entry.kind is not Kind.DIR]
 
     def remember(self) -> None:
         """Store the patterns that a scan has found, and update the warnings. Raises sqlite3.Error."""

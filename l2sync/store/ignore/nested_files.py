@@ -94,9 +94,11 @@ class NestedIgnoreFiles:
         before, trouble = file.text, self.troubles.get(place)
         is_leftover = bool(before) and not _there(directory) and self._lingers(place)
         if is_leftover:
-            file.orphan()
-            self._removals.forget(place)
+            self.orphan(place)
+        counted = len(file.text)
         file.refresh(directory, partial(self._removals.text_in_force, place))
+        if place in self._files:
+            self._bytes += len(file.text) - counted
         if is_leftover:
             file.trouble = None  # the status names the directory
         if file.text == before and file.trouble == trouble and place in self._files:
@@ -108,6 +110,18 @@ class NestedIgnoreFiles:
         if file.text or (file.trouble is not None and len(self.troubles) < _MOST_TROUBLES):
             self._put(place, file)
         return file.text != before
+
+    def __contains__(self, place: TreePath) -> bool:
+        return place in self._files
+
+    def orphan(self, place: TreePath) -> None:
+        """As `IgnoreFile.orphan`, for the file of a directory."""
+        file = self._files[place]
+        counted = len(file.text)
+        file.orphan()
+        self._bytes += len(file.text) - counted
+        self._unsaved |= len(file.text) != counted
+        self._removals.forget(place)
 
     def _lingers(self, place: TreePath) -> bool:
         return self._memory is not None and (entry := self._memory.entry(place)) is not None and entry.lingers

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from l2sync.modtree import TreePath
-from l2sync.store.ignore import removal_delay
+from l2sync.store.ignore import nested_files, removal_delay
 from tests.rig.replica import Replica
 
 DELAY = 10
@@ -76,6 +76,14 @@ def test_a_pattern_that_is_added_meanwhile_is_not_expendable_by_an_old_mark(tree
     assert tree.ignored() == "abc" and not tree.rules.expendable(TreePath(b"d/c"), False)
 
 
+@pytest.mark.parametrize(("count", "length"), [(510, 10), (450, 80)])
+def test_a_long_file_stays_within_the_limits_while_its_first_line_changes(tree, count, length):
+    others = "".join(f"{number:0{length}}\n" for number in range(count))
+    tree.save(f"a\nb\n{others}")
+    tree.save(f"first\n{others}a\nc\n")
+    assert tree.ignored() == "abc" and not tree.rules.warnings
+
+
 def test_a_file_that_becomes_invalid_is_not_waited_for(tree: Tree) -> None:
     tree.save(None)
     tree.file.mkdir()
@@ -93,3 +101,15 @@ def test_deletions_prolong_the_wait_for_a_missing_nested_file(tree: Tree) -> Non
     assert tree.ignored() == ("ab" if tree.file.parent.name == "d" else "")
     tree.scan(1)
     assert not tree.ignored()
+
+
+def test_a_nested_file_that_grows_counts_toward_the_limit_of_all(replica, monkeypatch):
+    monkeypatch.setattr(nested_files, "MAX_TEXT", 100)
+    host = replica("host")
+    for text in ("a\n", "a" * 60):
+        for place in ("d", "e"):
+            (host.root / place).mkdir(exist_ok=True)
+            (host.root / place / ".l2syncignore").write_text(text)
+        host.scan()
+    (warning,) = host.store.ignore_rules.warnings
+    assert "all ignore files of this tree together" in warning
