@@ -238,6 +238,17 @@ async def test_a_failing_path_has_its_reason_also_on_a_third_host(nursery: trio.
     assert [one.hosts for one in (await bench.diff(on="web1")).differences] == [("web0", "web2")]
 
 
+async def test_a_deleted_directory_has_the_reason_of_a_failure_below_it(nursery: trio.Nursery) -> None:
+    world = world_with(b"d/e/f")
+    a, b = world.hosts
+    b.disk.cannot_apply[TreePath(b"d/e/f")] = "Operation not permitted"
+    world.delete(a, b"d")
+    world.run(3 * SECOND)
+    (difference,) = (await Bench(world, nursery).diff()).differences
+    assert difference.path == "d"
+    assert [cause.text for cause in difference.causes] == ["d/e/f cannot be deleted: Operation not permitted"]
+
+
 async def test_local_changes_of_a_receive_only_host_are_found_although_the_digests_are_equal(
     nursery: trio.Nursery,
 ) -> None:

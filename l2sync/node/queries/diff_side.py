@@ -15,8 +15,9 @@ from typing import Annotated, NamedTuple, TypeAlias
 import msgspec
 from blake3 import blake3
 
+from l2sync.base.display_path import display_path
 from l2sync.cluster import Peer
-from l2sync.modtree import Kind, Observation, TreePath, covers, parent, tree_path
+from l2sync.modtree import Kind, Observation, TreePath, ancestors, covers, parent, tree_path
 from l2sync.modtree.acl import ACLS
 from l2sync.modtree.entry import OWNER_NAMES
 from l2sync.modtree.rights_version import CAPABILITY, rights
@@ -209,6 +210,9 @@ class DiffSide:
                 yield self._cause("unreadable", f"cannot be read: {failure.reason}")
             elif not shared.sends_only:
                 yield self._cause("in_use" if failure.in_use else "failing", f"cannot be updated: {failure.reason}")
+        if (below := self._obstacles.get(path)) is not None:
+            reason = shared.path_failures.failing[below].reason
+            yield self._cause("failing", f"{display_path(below)} cannot be deleted: {reason}")
         if path in shared.local_only.known and shared.receives_only:
             yield self._cause("receive_only", "local changes are not sent (direction = receive)")
         elif path in shared.local_only.known:
@@ -222,6 +226,13 @@ class DiffSide:
             yield self._in_batches[path]
         elif path in shared.unsent.named or shared.unsent.pointers.has(path) or shared.unsent.walk.will_reach(path):
             yield IN_TRANSFER
+
+    @cached_property
+    def _obstacles(self) -> dict[TreePath, TreePath]:
+        """For each directory above failed deletions, one of them. What a peer lacks is listed only by its top."""
+        failing = {} if self._shared.sends_only else self._shared.path_failures.failing
+        deletions = (path for path, failure in failing.items() if failure.deletion)
+        return {above: path for path in deletions for above in ancestors(path) if above and above not in failing}
 
     @cached_property
     def _in_batches(self) -> dict[TreePath, Cause]:
