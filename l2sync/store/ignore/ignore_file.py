@@ -178,7 +178,8 @@ class IgnoreFile:
         """Raise NotObeyed if the patterns of a missing file are to stay in force."""
         if self.text.endswith(_ORPHANED) and not self._is_deletion_approved:
             raise _Missing(
-                "it was deleted with its directory, which is still here (to confirm: l2sync approve with its path)"
+                "it was deleted with its directory, which is still here "
+                "(remove the ignored files; or, to send them to all hosts: l2sync approve with its path)"
             )
         is_guarded = self.text and self._obeyed == "root" and not self._is_deletion_approved
         if is_guarded and _writable_by_others(os.fstat(directory)) is not None:
