@@ -17,7 +17,7 @@ from l2sync.modtree.packed_entries import PackedEntries, PackedTargets, is_delet
 from l2sync.modtree.packed_observations import PackedObservations
 
 from .batches import Batches, BatchKey
-from .commit.leftovers import amended, lingering_targets
+from .commit.leftovers import amended, blocked_directories, lingering_targets
 from .commit.outcomes import CommitResult
 from .commit.read_chunks import read_chunks
 from .commit.rebase import rebased
@@ -634,6 +634,7 @@ def run_commit(
     targets, ignored = without_ignored(rules := store.ignore_rules.in_force(), targets)
     result = store.commit(key, targets, last)
     result.changed += ignored
+    store._scans.note_commit(PackedEntries.of(result.applied), blocked_directories(targets, result))  # noqa: SLF001
     if store.ignore_rules.has_nested_files:
         store.ignore_rules.note_commit(targets.entries(), PackedEntries.of(result.applied), result.failed)
     if not rules or not (lingering := lingering_targets(targets, result)):

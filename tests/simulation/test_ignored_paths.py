@@ -357,6 +357,29 @@ def test_a_directory_that_cannot_be_removed_keeps_the_patterns_of_its_ignore_fil
     assert not (store := site.disks[1].store).warnings and not store.ignore_rules(TreePath(b"app/own"), False)
 
 
+@pytest.mark.parametrize(
+    ("obstacle", "removed"),
+    [("app/own", "app/own"), ("app/cache/own", "app/cache/own"), ("app/cache/own", "app/cache"), ("app/fifo",) * 2],
+)
+def test_removing_an_obstacle_lets_the_removal_of_its_directory_succeed(site, obstacle, removed):
+    site.ignore(1, "own")
+    first, second = (disk.root for disk in site.disks[:2])
+    is_replaced = obstacle.endswith("own")
+    os.mkfifo(second / obstacle) if not is_replaced else site.put(1, obstacle, "secret")
+    site.rest()
+    (first / "app").rename(first / "app-v1")
+    if is_replaced:
+        (first / "app").symlink_to("app-v1")
+    for _ in range(3):
+        site.scan_all()
+    assert site.hosts[1].node.status(site.now).reasons
+
+    site.remove(1, removed)
+    site.rest()
+    assert [os.path.lexists(disk.root / "app") for disk in site.disks] == [is_replaced] * 3
+    assert [(disk.root / "app").is_symlink() for disk in site.disks] == [is_replaced] * 3 and not site.copies()
+
+
 @pytest.mark.parametrize("is_running", [True, False])
 def test_a_change_of_an_ignored_file_does_not_revive_its_deleted_directory(site: Site, is_running: bool) -> None:
     site.ignore(0, "*.log")

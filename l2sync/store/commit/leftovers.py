@@ -1,8 +1,8 @@
-"""Lets a deleted directory linger for its ignored files, so that its deletion counts as applied (decision 161)."""
+"""The removed directories that stay. One lingers for its ignored files, so its deletion is applied (decision 161)."""
 
 from __future__ import annotations
 
-from l2sync.modtree import Kind, Target, ancestors, directories_above, lingering
+from l2sync.modtree import Kind, Target, TreePath, VersionVector, ancestors, directories_above, lingering
 from l2sync.modtree.packed_entries import PackedTargets
 
 from .directories import ONLY_IGNORED
@@ -21,6 +21,17 @@ def lingering_targets(targets: PackedTargets, result: CommitResult) -> list[Targ
     paths |= directories_above(paths).intersection(result.changed)
     deletions = (target for target in targets if target.entry.deleted and target.entry.path in paths)
     return [Target(lingering(target.entry), target.expected) for target in deletions]
+
+
+def blocked_directories(targets: PackedTargets, result: CommitResult) -> dict[TreePath, VersionVector]:
+    """The directories that a failure at or below them has kept from being deleted or replaced, with their versions."""
+    if not result.failed:
+        return {}
+    places = directories_above(result.failed).union(result.failed)
+    removed = (
+        target.expected for target in targets if target.entry.path in places and target.entry.kind is not Kind.DIR
+    )
+    return {entry.path: entry.version for entry in removed if entry is not None and entry.kind is Kind.DIR}
 
 
 def amended(first: CommitResult, targets: list[Target], second: CommitResult) -> CommitResult:

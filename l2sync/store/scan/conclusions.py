@@ -44,7 +44,7 @@ class Conclusions:
         self._index = index
         self._ahead, self._discarded = options.ahead, options.discarded
         self._overdue, self._packs = options.overdue, options.packs
-        self._identities = options.identities
+        self._identities, self._blocked = options.identities, options.blocked
         self.found = ScanResult()
         """The result so far."""
         self.gone: set[TreePath] = set()
@@ -84,12 +84,12 @@ class Conclusions:
         self.conclude_new({seen.path: (sig, seen)})
 
     def _leftover_children(self, sighting: Sighting, before: Entry) -> int | None:
-        """The number of children of a deleted directory that holds nothing synced, and has only a new mtime; else None.
+        """The number of children of a removed directory that holds nothing synced, and has only a new mtime; else None.
 
-        A version of that mtime would undo the deletion.
+        A version of that mtime would undo the other host's deletion or replacement.
         """
         seen, known = sighting.seen, b"" if sighting.row is None else sighting.row.signature
-        if not (before.lingers and before.same_state(replace(seen, mtime_ns=before.mtime_ns))):
+        if not (self._is_leftover(before) and before.same_state(replace(seen, mtime_ns=before.mtime_ns))):
             return None
         found: dict[TreePath, bool] = {}
         with suppress(OSError), opened(self._beneath.open(seen.path, DIRECTORY)) as fd, os.scandir(fd) as listing:
@@ -100,7 +100,10 @@ class Conclusions:
                 return None  # a user has made it anew
         synced = [path for path, is_directory in found.items() if not self._ignore(path, is_directory)]
         entries = map(self._index.entry, synced + self._index.alive(seen.path))
-        return len(found) if all(entry is not None and entry.lingers for entry in entries) else None
+        return len(found) if all(entry is not None and self._is_leftover(entry) for entry in entries) else None
+
+    def _is_leftover(self, entry: Entry) -> bool:
+        return entry.lingers or self._blocked.get(entry.path) == entry.version
 
     def _has_kept_inode(self, sighting: Sighting, before: Observation) -> bool:
         known = sighting.row.signature if sighting.row is not None else b""

@@ -6,7 +6,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from l2sync.modtree import Observation, TreePath
+from l2sync.modtree import Observation, TreePath, VersionVector
 
 from .file_hasher import FileHasher
 from .file_identities import FileIdentities
@@ -36,6 +36,8 @@ class ScanOptions:
     """Files that have changed during every scan for long. They are read as they are (decision 76)."""
     overdue: Container[TreePath] = ()
     """Opened directories that are reported now, although something in them could not be scanned for long."""
+    blocked: Mapping[TreePath, VersionVector] = field(default_factory=dict)
+    """Directories that a commit has failed to delete or replace, with the versions that they had then."""
     hasher: FileHasher | None = None
     """Reads the content of files. None: each is read at once, and nothing is kept."""
     settle_ns: int = 0

@@ -10,7 +10,7 @@ from dataclasses import replace
 from itertools import chain
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, link_targets
+from l2sync.modtree import Entry, Kind, Observation, TreePath, VersionVector, ancestors, link_targets
 from l2sync.modtree.codec import is_made_of, packed_attributes
 from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
@@ -67,6 +67,8 @@ class ScanSession:
 
         Every scan of the whole tree tries them again; sooner is no use.
         """
+        self.blocked: dict[TreePath, VersionVector] = {}
+        """See `ScanOptions.blocked`."""
         self.carried: list[str] = []
         """Namespaces of extended attributes that the file system can't store. They are carried in the index instead."""
         self.ignored = IgnoredDirectories(ignore)
@@ -105,6 +107,12 @@ class ScanSession:
         self._old_names = OldNames(index)
         self._closed_places: dict[TreePath, str] = {}
         """The problems with mounted file systems that were reported last."""
+
+    def note_commit(self, applied: PackedEntries, blocked: Mapping[TreePath, VersionVector]) -> None:
+        """Update `blocked` by the outcome of a commit."""
+        for path in self.blocked.keys() & applied.paths if self.blocked else ():
+            del self.blocked[path]
+        self.blocked.update(blocked)
 
     def run(self, beneath: Beneath, request: ScanRequest, settle_ns: int) -> ScanReport:
         """Carry out a scan, or its next part. ``settle_ns``: see `ScanOptions`. Raises Paused, OSError.
@@ -261,6 +269,7 @@ class ScanSession:
             logs=request.logs,
             restless=rewrite_limit.deferred_for(request.deferred, rewrite_limit.PATIENCE),
             overdue=rewrite_limit.deferred_for(request.deferred, rewrite_limit.WITHHELD),
+            blocked=self.blocked,
             hasher=FileHasher(self._index, self.hashing, request, partial_scan, sends=not self.receive),
             settle_ns=0 if request.at_once else settle_ns or 0,
             open_files=None if self.receive else self.open_files,
