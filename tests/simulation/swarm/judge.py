@@ -313,7 +313,7 @@ def _without_chmods(world: World, latest: list[Entry], stands: Entry | None) -> 
     def yields(one: Entry, other: Entry) -> bool:
         if stands is not None and stands.dot == one.dot and other.dot in world.ledger.unjoined:
             return False
-        if stands is not None and stands.dot == other.dot and _content_had_lost(world, one, other):
+        if stands is not None and stands.dot == other.dot != one.dot and _content_had_lost(world, one, other):
             return True
         return (
             _only_chmod_of(world, one, other) and not _only_chmod_of(world, other, one) and one.look() != other.look()
