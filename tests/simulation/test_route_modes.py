@@ -131,6 +131,22 @@ def test_the_way_configured_is_taken_up_again_when_the_storm_is_over() -> None:
     settled(world)
 
 
+@pytest.mark.parametrize(("multicast_limit", "mode"), [(None, "multicast"), (50, "from node to node")])
+def test_congestion_does_not_bring_back_a_throttled_mode_that_allows_bursts(multicast_limit, mode) -> None:
+    world = stormy(3, broadcast_limit=50, multicast_limit=multicast_limit)
+    writer = world.hosts[0]
+    copied(world, 500_000)
+    assert way(writer) == mode
+    world.segment.set_rules(group_burst=100)
+    world.run(5 * SECOND)
+    trials = writer.node.cluster.cluster_state.counters["trials"]
+    world.segment.set_rules(loss=0.3)
+    copied(world, 1_000_000)
+    assert writer.node.cluster.cluster_state.counters["trials"] > trials
+    assert sum(note.event == "way_changed" for note in writer.notes) == 1
+    assert any("broadcast" in text for text in suspects(writer))
+
+
 @pytest.mark.deep
 @pytest.mark.slow
 def test_a_card_that_filters_multicast_is_named_and_the_others_do_not_wait_for_it() -> None:

@@ -116,6 +116,7 @@ class Reachability(Component):
         self._return_at: int | None = None
         self._return_pause = _RETURN_FIRST
         self._low_rate: float | None = None
+        """The bits per second that arrived, if a low count has begun the latest path probe."""
 
     # --- receiving --------------------------------------------------------------------------------
 
@@ -326,9 +327,13 @@ class Reachability(Component):
         assert self._trial is not None
         trial, self._trial = self._trial, None
         verdict = judge(trial)
-        if verdict.judged:
-            self._note(verdict)
-        chosen = choose(verdict, self.first, self.cluster_state.way)
+        chosen = self.cluster_state.way
+        # A low count is no reason to go back to a mode that has failed: storm control may let a short burst through.
+        is_congested_fallback = self._low_rate is not None and chosen is not self.first and chosen in verdict.works
+        if not is_congested_fallback:
+            if verdict.judged:
+                self._note(verdict)
+            chosen = choose(verdict, self.first, chosen)
         if chosen is FanOut.CHAIN and len(self._reached()) < len(self.cluster_state.online()):
             # A relay chain needs every node to hear the next one. It would break where two don't hear each other.
             chosen = self.cluster_state.way
@@ -337,7 +342,8 @@ class Reachability(Component):
         else:
             self._change(chosen, now)
         self._trial_after = now + self._pause
-        self._return_at = now + self._return_pause if self.cluster_state.way is not self.first else None
+        if not is_congested_fallback:
+            self._return_at = now + self._return_pause if self.cluster_state.way is not self.first else None
 
     def _note(self, found: ProbeResult) -> None:
         for way, deaf in found.unreachable.items():
