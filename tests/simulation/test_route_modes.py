@@ -131,20 +131,50 @@ def test_the_way_configured_is_taken_up_again_when_the_storm_is_over() -> None:
     settled(world)
 
 
-@pytest.mark.parametrize(("multicast_limit", "mode"), [(None, "multicast"), (50, "from node to node")])
-def test_congestion_does_not_bring_back_a_throttled_mode_that_allows_bursts(multicast_limit, mode) -> None:
-    world = stormy(3, broadcast_limit=50, multicast_limit=multicast_limit)
+def chained() -> tuple[World, int, int]:
+    """Three hosts, of which the first sends along a chain; and the ports of its relay and its last node."""
+    world = stormy(3, broadcast_limit=50, multicast_limit=50)
     writer = world.hosts[0]
     copied(world, 500_000)
-    assert way(writer) == mode
-    world.segment.set_rules(group_burst=100)
+    assert way(writer) == "from node to node"
+    ports = {host.node.cluster.id: host.port for host in world.hosts}
+    relay, last = (ports[peer.id] for peer in writer.node.cluster.relay_chain.order())
+    return world, relay, last
+
+
+@pytest.mark.parametrize("stall_ms", [50, 100])
+def test_a_busy_relay_does_not_bring_back_a_throttled_mode_that_allows_bursts(stall_ms) -> None:
+    world, relay, last = chained()
+    writer, segment, delayed = world.hosts[0], world.segment, []
+    segment.set_rules(group_burst=100)
     world.run(5 * SECOND)
-    trials = writer.node.cluster.cluster_state.counters["trials"]
-    world.segment.set_rules(loss=0.3)
-    copied(world, 1_000_000)
-    assert writer.node.cluster.cluster_state.counters["trials"] > trials
+
+    def delay(source, receiver, payload):
+        if (source, receiver) == (relay, last):
+            delayed.append(payload)
+        return (source, receiver) == (relay, last)
+
+    def resume():
+        segment.drop_when = None
+        for payload in delayed:
+            segment.transmit(relay, payload, segment.mac(last), world.now)
+
+    segment.drop_when = delay
+    world.at(world.now + stall_ms * SECOND // 1000, resume)
+    copied(world, 3_000_000)
+    assert delayed
     assert sum(note.event == "way_changed" for note in writer.notes) == 1
     assert any("broadcast" in text for text in suspects(writer))
+
+
+def test_a_chain_with_a_lossy_hop_is_left_once_broadcast_works() -> None:
+    world, relay, last = chained()
+    world.run(2 * SECOND)
+    world.segment.set_rules(broadcast_limit=None, multicast_limit=None)
+    rng = Random(1)
+    world.segment.drop_when = lambda source, receiver, _: (source, receiver) == (relay, last) and rng.random() < 0.7
+    assert copied(world) < 3
+    assert way(world.hosts[0]) == "broadcast"
 
 
 @pytest.mark.deep

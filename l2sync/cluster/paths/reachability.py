@@ -62,7 +62,7 @@ class _ReceptionStats:
 
     ``frames`` and ``bytes``: what had been sent at the last count. ``heard``: what had arrived. ``at``: when (ns).
     ``last_share``: the part of ``sent`` frames that arrived between the last two counts. ``share``: the same, but for a
-    far peer the better one of the last two. What was only late for one count has come by the next.
+    far peer, or along a chain, the better one of the last two. What was only late for one count has come by the next.
     """
 
     frames: int
@@ -116,7 +116,6 @@ class Reachability(Component):
         self._return_at: int | None = None
         self._return_pause = _RETURN_FIRST
         self._low_rate: float | None = None
-        """The bits per second that arrived, if a low count has begun the latest path probe."""
 
     # --- receiving --------------------------------------------------------------------------------
 
@@ -194,7 +193,8 @@ class Reachability(Component):
         sent = question.frames - stats.frames
         heard = tally.heard - stats.heard
         if sent >= _JUDGED_FROM:
-            stats.share = max(heard / sent, stats.last_share) if peer.far else heard / sent
+            may_overtake = peer.far or self.cluster_state.way is FanOut.CHAIN
+            stats.share = max(heard / sent, stats.last_share) if may_overtake else heard / sent
             stats.last_share, stats.sent, stats.judged_at = heard / sent, sent, now
             size = (question.bytes - stats.bytes) / sent
             stats.rate = max(heard, 0) * size * 8 * SECOND / max(question.at - stats.at, 1)
@@ -327,13 +327,9 @@ class Reachability(Component):
         assert self._trial is not None
         trial, self._trial = self._trial, None
         verdict = judge(trial)
-        chosen = self.cluster_state.way
-        # A low count is no reason to go back to a mode that has failed: storm control may let a short burst through.
-        is_congested_fallback = self._low_rate is not None and chosen is not self.first and chosen in verdict.works
-        if not is_congested_fallback:
-            if verdict.judged:
-                self._note(verdict)
-            chosen = choose(verdict, self.first, chosen)
+        if verdict.judged:
+            self._note(verdict)
+        chosen = choose(verdict, self.first, self.cluster_state.way)
         if chosen is FanOut.CHAIN and len(self._reached()) < len(self.cluster_state.online()):
             # A relay chain needs every node to hear the next one. It would break where two don't hear each other.
             chosen = self.cluster_state.way
@@ -342,8 +338,7 @@ class Reachability(Component):
         else:
             self._change(chosen, now)
         self._trial_after = now + self._pause
-        if not is_congested_fallback:
-            self._return_at = now + self._return_pause if self.cluster_state.way is not self.first else None
+        self._return_at = now + self._return_pause if self.cluster_state.way is not self.first else None
 
     def _note(self, found: ProbeResult) -> None:
         for way, deaf in found.unreachable.items():
