@@ -19,6 +19,8 @@ from .paths import TreePath, ancestors, directories_above, link_targets
 from .repeats import write_order
 from .tree import ModTree
 
+MAX_RENAMED = 20_000
+"""The most entries in a batch with a renamed directory. Up to this size, the directory appears in one commit."""
 _FIRST = (False, (0, 0))
 
 

@@ -21,16 +21,16 @@ from l2sync.frames.updtree import Backlog, Call, InternalForm, Positions, TreeSi
 
 from .base.component import Component, Sender
 from .base.context import Context, exclusion
-from .batches.incoming_batches import IncomingBatches
-from .batches.outgoing_batches import OutgoingBatches
 from .convergence.anti_entropy import AntiEntropy
-from .convergence.catch_up import CatchUp
-from .convergence.catch_up_responder import CatchUpResponder
 from .convergence.files_in_use import FilesInUse
 from .convergence.positions import PositionTracker
+from .order.catch_up import CatchUp
+from .order.catch_up_responder import CatchUpResponder
+from .peers.excluded_peers import decline, refusal
 from .queries.call_carrier import CallCarrier
 from .queries.transfer_progress import TransferProgress
-from .safety.excluded_peers import decline, refusal
+from .receive.incoming_batches import IncomingBatches
+from .send.outgoing_batches import OutgoingBatches
 from .tree.shared_tree import SharedTree
 
 

@@ -27,7 +27,7 @@ from .api import Send
 from .base.component import Component, Sender
 from .base.context import Context
 from .frame_input import DataFrameReceiver
-from .safety.version_mismatch import VersionMismatches
+from .peers.version_mismatch import VersionMismatches
 
 _FRAMES_IN = {int(kind): f"frames_in_{kind.name.lower()}" for kind in Kind}
 _BYTES_IN = {int(kind): f"bytes_in_{kind.name.lower()}" for kind in Kind}

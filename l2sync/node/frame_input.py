@@ -22,7 +22,7 @@ from l2sync.native import FrameRun, gather
 
 from .api import SendRun
 from .base.context import Context
-from .batches.incoming_batches import IncomingBatches
+from .receive.incoming_batches import IncomingBatches
 
 Frames = Sequence[tuple[bytes | FrameRun, bytes | None]]
 """Frames, or runs of them, without their Ethernet headers, each with the MAC address that it came from."""

@@ -18,9 +18,9 @@ from l2sync.modtree import ModTree
 from .api import Answer, DecideRequest, DiskEvent, ReloadIndex, Request, TakenUp, TreeSetup
 from .base.component import Component
 from .base.context import Context
-from .batches.incoming_batch import IncomingBatch
-from .batches.outgoing_batch import OutgoingBatch
+from .receive.incoming_batch import IncomingBatch
 from .safety.tombstone_gc import TombstoneGc
+from .send.outgoing_batch import OutgoingBatch
 from .tree.shared_tree import SharedTree
 
 _FORGIVEN = 10

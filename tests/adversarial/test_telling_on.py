@@ -35,9 +35,9 @@ from l2sync.modtree import (
     to_entry,
     unpack_entry,
 )
-from l2sync.node.batches.batch_locks import lock_paths
-from l2sync.node.batches.batch_packing import pieces, tellable
-from l2sync.node.batches.merge_plan import make_plan
+from l2sync.node.send.batch_locks import lock_paths
+from l2sync.node.send.batch_packing import pieces, tellable
+from l2sync.node.tree.merge_plan import make_plan
 from tests.rig.world import SECOND
 
 from .worlds import PRECIOUS, attacked, content, honest, node, work_goes_on

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.base.time_units import SECOND
-from l2sync.node.tree.deletion_guard import LEAST, QUIET
+from l2sync.node.deletions.deletion_guard import LEAST, QUIET
 from tests.rig.agents import JUDGE, Agent, Cluster, times, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]

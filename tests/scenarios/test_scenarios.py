@@ -10,7 +10,7 @@ import pytest
 from l2sync.frames import Kind, Verdict, parse_header
 from l2sync.modtree import tree_path
 from l2sync.node.api import DecideRequest, LockRequest, Request, UnlockRequest
-from l2sync.node.safety.key_rotation import objections
+from l2sync.node.peers.key_rotation import objections
 from tests.rig.world import KEY, MS, SECOND, Host, World
 from tests.simulation.swarm.plants import planted
 

@@ -8,7 +8,7 @@ from typing import Any
 from l2sync.modtree import Entry, Observation
 from l2sync.node import Node, api
 from l2sync.node.base.context import Context
-from l2sync.node.batches.opening_gate import OpeningGate
+from l2sync.node.receive.opening_gate import OpeningGate
 
 from .host import current_agent
 

@@ -27,7 +27,7 @@ from l2sync.agent.runtime.open_link import EVERYWHERE, OpenLink, open_link, ping
 from l2sync.link import MultiLink
 from l2sync.modtree import Kind, TreePath
 from l2sync.modtree.exclude_rules import ExcludeRules
-from l2sync.node.batches.incoming_batch import IncomingBatch
+from l2sync.node.receive.incoming_batch import IncomingBatch
 from l2sync.schema.named import Named
 from l2sync.schema.requests import Reply, StatusQuery, decode_reply, encode_line
 from l2sync.schema.status import Status

@@ -41,11 +41,7 @@ PLANTS = {
     "no-overtaking": Plant(
         "a small change waits for a large one",
         ("together",),
-        (
-            Edit(
-                "l2sync/node/batches/batch_pacing.py", "return len(batch.entries) <= MAX_URGENT and", "return False and"
-            ),
-        ),
+        (Edit("l2sync/node/send/batch_pacing.py", "return len(batch.entries) <= MAX_URGENT and", "return False and"),),
     ),
     "restore-discloses": Plant(
         "restore ignores the directories that protected a file, as in 0.2.0",
@@ -73,14 +69,14 @@ PLANTS = {
     "unconfined": Plant(
         "a joining host's files keep their modes when their directory is opened",
         ("disclosure",),
-        (Edit("l2sync/node/batches/confinement.py", "plan.take(narrower)", "pass"),),
+        (Edit("l2sync/node/receive/confinement.py", "plan.take(narrower)", "pass"),),
     ),
     "early-opening": Plant(
         "a directory opens before its writer's removals in it have arrived",
         ("disclosure",),
         (
             Edit(
-                "l2sync/node/batches/opening_gate.py",
+                "l2sync/node/receive/opening_gate.py",
                 "admitted = _without_blocked(checks, batch, admitted, plan, now)",
                 "pass",
             ),
@@ -129,7 +125,7 @@ PLANTS = {
     "ignored-received": Plant(
         "a host takes the changes of others at the paths that it ignores, as in 0.3.0",
         ("ignored", "convergence"),
-        (Edit("l2sync/node/batches/entry_filter.py", "entries = _without_ignored(ctx, shared, entries, now)", "pass"),),
+        (Edit("l2sync/node/receive/entry_filter.py", "entries = _without_ignored(ctx, shared, entries, now)", "pass"),),
         needs_rules=True,
     ),
     "ignored-sent": Plant(

@@ -7,7 +7,7 @@ from concurrent.futures import Future
 from random import Random
 from typing import Any
 
-from l2sync.node.batches import incoming_batch
+from l2sync.node.receive import incoming_batch
 from l2sync.store.commit import new_files
 from l2sync.store.scan import scan_session
 from l2sync.store.staging import io_threads, pending_io, prepare, staging

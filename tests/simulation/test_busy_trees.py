@@ -66,7 +66,7 @@ def pass_over_once(host: Host, path: bytes, monkeypatch: pytest.MonkeyPatch) -> 
         with monkeypatch.context() as patch:
             if not passed and any(path in blob and unpack_entry(blob)[0].path == path for blob in message.entries):
                 passed.append(key[1])
-                patch.setattr("l2sync.node.batches.incoming_batches._MOST_BATCHES_PER_PEER", 0)
+                patch.setattr("l2sync.node.receive.incoming_batches._MOST_BATCHES_PER_PEER", 0)
             take(peer, key, shared, message, now)
 
     monkeypatch.setattr(incoming, "entries", entries)

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from l2sync.modtree import tree_path
-from l2sync.node.convergence.catch_up_responder import CatchUpResponder
+from l2sync.node.order.catch_up_responder import CatchUpResponder
 from tests.rig.world import SECOND
 
 from .test_world import settled, started

@@ -9,7 +9,7 @@ import pytest
 from l2sync.frames import Verdict
 from l2sync.modtree import TreePath
 from l2sync.node.api import Observed
-from l2sync.node.safety import deletion_restore
+from l2sync.node.deletions import deletion_restore
 from tests.rig.world import SECOND, World
 
 from .mass_deletions import DAY, FILES, decide, filled, held, lose, state, tree

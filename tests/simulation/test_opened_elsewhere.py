@@ -14,8 +14,8 @@ import pytest
 from l2sync.base.time_units import MS
 from l2sync.modtree import TreePath
 from l2sync.node import api
-from l2sync.node.batches import entry_filter, incoming_batches
-from l2sync.node.batches.orphans import NO_DIRECTORY
+from l2sync.node.receive import entry_filter, incoming_batches
+from l2sync.node.receive.orphans import NO_DIRECTORY
 from l2sync.store import TreeOptions, TreeStore
 from tests.rig.world import SECOND
 

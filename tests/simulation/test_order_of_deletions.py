@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from l2sync.modtree import tree_path
-from l2sync.node.convergence.catch_up_responder import CatchUpResponder
+from l2sync.node.order.catch_up_responder import CatchUpResponder
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, World
 

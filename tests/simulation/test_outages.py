@@ -11,17 +11,11 @@ import pytest
 from l2sync.frames import Verdict
 from l2sync.modtree import ModTree
 from l2sync.node import Node, api
-from l2sync.node.batches import (
-    batch_commits,
-    batch_composer,
-    commit_stages,
-    incoming_batches,
-    outgoing_batch,
-    outgoing_batches,
-)
-from l2sync.node.batches.merge_plan import MergePlan
 from l2sync.node.convergence import anti_entropy, local_changes
+from l2sync.node.receive import batch_commits, commit_stages, incoming_batches
+from l2sync.node.send import batch_composer, outgoing_batch, outgoing_batches
 from l2sync.node.tree import shared_tree
+from l2sync.node.tree.merge_plan import MergePlan
 from tests.rig import world as worlds
 from tests.rig.simulated_disk import SimDisk
 from tests.rig.world import SECOND, Host, World

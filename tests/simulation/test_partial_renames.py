@@ -12,7 +12,7 @@ import pytest
 from l2sync.base.time_units import MS
 from l2sync.modtree import Kind
 from l2sync.modtree.exclude_rules import ExcludeRules
-from l2sync.node.batches import followed_renames
+from l2sync.node.receive import followed_renames
 from tests.rig.world import SECOND, Host, World
 
 from .test_world import contents

@@ -8,8 +8,8 @@ from random import Random
 import pytest
 
 from l2sync.modtree import tree_path
-from l2sync.node.batches.batch_composer import BatchComposer
-from l2sync.node.batches.refused_paths import RefusedPaths
+from l2sync.node.send.batch_composer import BatchComposer
+from l2sync.node.send.refused_paths import RefusedPaths
 from tests.rig.world import MS, SECOND, World
 
 from .test_world import contents, settled, started

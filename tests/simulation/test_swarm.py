@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.cluster.paths.relay_routes import hearers, spread
-from l2sync.node.convergence.catch_up_responder import CatchUpResponder
+from l2sync.node.order.catch_up_responder import CatchUpResponder
 
 from .swarm.maker import make
 from .swarm.plan import SECOND, Scenario

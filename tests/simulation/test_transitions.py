@@ -14,8 +14,8 @@ from l2sync.base.transitions import Transitions, observed
 from l2sync.cluster import SelfState
 from l2sync.frames import Die, DieReason
 from l2sync.node.api import ContinueScan, Observed
-from l2sync.node.batches.incoming_state import COMMIT, CommitState
-from l2sync.node.batches.outgoing_batch import OfferState
+from l2sync.node.receive.incoming_state import COMMIT, CommitState
+from l2sync.node.send.outgoing_batch import OfferState
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host, World
 

@@ -12,7 +12,7 @@ from l2sync.frames import MORE_FOLLOWS, Kind, Repair
 from l2sync.modtree import Entry, tree_path
 from l2sync.modtree import Kind as EntryKind
 from l2sync.node.api import Observed, Persist, Prepare
-from l2sync.node.batches import batch_composer, pointer_batches
+from l2sync.node.send import batch_composer, pointer_batches
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host, World
 

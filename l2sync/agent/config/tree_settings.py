@@ -9,7 +9,7 @@ from l2sync.base.time_units import DAY, MS, SECOND
 from l2sync.base.values import parse_size
 from l2sync.frames import TreeOption
 from l2sync.modtree import TreePath
-from l2sync.node.safety.kept_deletions import KEPT_S
+from l2sync.node.deletions.kept_deletions import KEPT_S
 from l2sync.store import TreeOptions, matcher
 from l2sync.store.options import AgentTreeOptions
 

@@ -16,10 +16,10 @@ from l2sync.agent.scheduler.wording import explain
 from l2sync.base.display_path import display_path
 from l2sync.cluster import Peer
 from l2sync.modtree import ROOT, InvalidPath, TreePath
+from l2sync.node.peers.excluded_peers import excluded
 from l2sync.node.queries.diff_side import CannotCompare, DiffCall, DiffSide, Page, Unscanned
 from l2sync.node.queries.diff_walk import DiffWalk, merged
 from l2sync.node.queries.path_state import listed
-from l2sync.node.safety.excluded_peers import excluded
 from l2sync.schema.diff import MAX_DIFFERENCES, DiffReport, HostResult
 from l2sync.schema.named import Named
 from l2sync.schema.requests import DiffQuery

@@ -12,7 +12,7 @@ from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.host.key_steps import KeySteps, check_of
 from l2sync.frames import NOID
 from l2sync.node.node import Node
-from l2sync.node.safety.key_rotation import objections
+from l2sync.node.peers.key_rotation import objections
 
 _AGAIN_S = 10.0
 

@@ -17,7 +17,7 @@ from l2sync.schema.requests import ReloadQuery
 from .key_rotation import POLL_S, keys_by_host, timeout_option
 
 _EARLY_STEP = re.compile("has not announced its keys|knows no key|still seals with key")
-"""The objections of `node.safety.key_rotation` that end when a peer catches up. No release gives them a code."""
+"""The objections of `node.peers.key_rotation` that end when a peer catches up. No release gives them a code."""
 
 
 @click.command()

@@ -25,13 +25,12 @@ from l2sync.modtree import Piece as TreePiece
 from l2sync.node.api import BatchKey, ScanParts
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
-from l2sync.node.batches.incoming_batches import IncomingBatches
-from l2sync.node.batches.outgoing_batches import OutgoingBatches
-from l2sync.node.batches.probe import is_probe
+from l2sync.node.base.probe import is_probe
+from l2sync.node.joining.tree_join import TreeJoin
+from l2sync.node.receive.incoming_batches import IncomingBatches
 from l2sync.node.safety.tombstone_gc import TombstoneGc
+from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.shared_tree import SharedTree
-
-from .tree_join import TreeJoin
 
 _PIECES_PER_MESSAGE = 64
 MOST_ASKED = 50_000

@@ -20,8 +20,8 @@ from l2sync.modtree import Entry, TreePath, cleared, copy_of, is_copy
 from l2sync.node.api import Commit
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
-from l2sync.node.batches.merge_plan import make_plan
 from l2sync.node.tree.conflict_copies import standing_beside
+from l2sync.node.tree.merge_plan import make_plan
 from l2sync.node.tree.shared_tree import SharedTree
 
 _AT_ONCE = 1000

@@ -17,13 +17,12 @@ from l2sync.node.api.scan_parts import SCAN_PARTS
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
-from l2sync.node.safety.deletion_hold import HoldManager
+from l2sync.node.deletions.deletion_guard import unversioned
+from l2sync.node.deletions.deletion_hold import HoldManager
+from l2sync.node.joining.tree_join import TreeJoin
+from l2sync.node.peers.digest_announcer import DigestAnnouncer
 from l2sync.node.safety.tombstone_gc import TombstoneGc
-from l2sync.node.tree.deletion_guard import unversioned
 from l2sync.node.tree.shared_tree import INITIAL_SCAN, InitialScan, SharedTree
-
-from .digest_announcer import DigestAnnouncer
-from .tree_join import TreeJoin
 
 _VERSIONS_AT_ONCE = 1000
 _PATIENCE = 5 * SECOND

@@ -18,12 +18,11 @@ from l2sync.node.api.effects import StorePositions
 from l2sync.node.api.events import PositionsStored
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
+from l2sync.node.peers.digest_announcer import DigestAnnouncer
 from l2sync.node.tree.replication_log import ReplicationLog
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.positions import IssuedPosition, TreePositions
 from l2sync.schema.workloads import Position
-
-from .digest_announcer import DigestAnnouncer
 
 K = TypeVar("K")
 MAX_HISTORIES = 256

@@ -21,10 +21,10 @@ from l2sync.node.api import Answer, BatchKey, Commit, Committed, DiskEvent, Requ
 from l2sync.node.api.requests import CommitRestoreRequest, IssueRestoreRequest, RestoreWrite
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
-from l2sync.node.batches.commit_stages import CommitStages
-from l2sync.node.batches.incoming_batch import IncomingBatch
-from l2sync.node.batches.merge_plan import make_plan
+from l2sync.node.receive.commit_stages import CommitStages
+from l2sync.node.receive.incoming_batch import IncomingBatch
 from l2sync.node.safety.rollback import reissue
+from l2sync.node.tree.merge_plan import make_plan
 from l2sync.node.tree.shared_tree import SharedTree
 
 _CHANGED = "it was changed meanwhile: run the restore again"

@@ -23,8 +23,8 @@ from l2sync.modtree.entry import OWNER_NAMES
 from l2sync.modtree.rights_version import CAPABILITY, rights
 from l2sync.modtree.tree import FEW
 from l2sync.node.base.context import Context
-from l2sync.node.batches.incoming_batches import IncomingBatches
-from l2sync.node.batches.outgoing_batches import OutgoingBatches
+from l2sync.node.receive.incoming_batches import IncomingBatches
+from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.local_only import face
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.diff import MAX_DIFFERENCES

@@ -24,7 +24,7 @@ from l2sync.modtree import (
 from l2sync.modtree.opened_directory import exposes, opens
 from l2sync.modtree.rights_version import as_confined
 from l2sync.node.api import Direction
-from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
+from l2sync.node.joining.first_merge import is_obsolete, merge_deferring
 
 from .survey import from_outline, outline
 

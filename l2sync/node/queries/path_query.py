@@ -12,7 +12,7 @@ from l2sync.modtree import TreePath, tree_path
 from l2sync.node.api import Answer, CancelRequest, DiskEvent, Explain, Explained, Request, WhyRequest
 from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
-from l2sync.node.safety.excluded_peers import excluded, refusal
+from l2sync.node.peers.excluded_peers import excluded, refusal
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.path_report import Explanation, NodeAccount, RemarkInfo, TroubleInfo
 

@@ -10,8 +10,8 @@ from l2sync.frames import MOST_BELOW, MOST_NOTES, Below, Note, Remark, TreeOptio
 from l2sync.modtree import Entry, Kind, TreePath, covers, names_in, owner_text
 from l2sync.node.api import DiskLook, Explained
 from l2sync.node.base.context import Context
-from l2sync.node.batches.incoming_batches import IncomingBatches
-from l2sync.node.batches.outgoing_batches import OutgoingBatches
+from l2sync.node.receive.incoming_batches import IncomingBatches
+from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.path_failures import FailedPath
 from l2sync.node.tree.shared_tree import SharedTree
 

@@ -27,8 +27,8 @@ from l2sync.node.api import (
 )
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
-from l2sync.node.batches.outgoing_batches import OutgoingBatches
-from l2sync.node.safety.excluded_peers import excluded
+from l2sync.node.peers.excluded_peers import excluded
+from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.path_failures import entries_told
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.status import LackInfo

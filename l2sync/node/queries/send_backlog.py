@@ -19,9 +19,9 @@ from l2sync.modtree.tree import entries_at, known_paths
 from l2sync.node.api import ScanParts
 from l2sync.node.api.events import FileGroup, ScanForecast
 from l2sync.node.base.context import Context, TreeFlag
-from l2sync.node.batches.outgoing_batch import OutgoingBatch, Pass, Progress
-from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.convergence.anti_entropy import MANY
+from l2sync.node.send.outgoing_batch import OutgoingBatch, Pass, Progress
+from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.shared_tree import SharedTree
 
 MAX_SIZE = (1 << 64) - 1

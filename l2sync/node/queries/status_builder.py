@@ -13,11 +13,10 @@ from l2sync.cluster import FanOut, Peer, PeerState
 from l2sync.frames import NOID, OVERHEAD, KnownKey
 from l2sync.modtree import ROOT, TreePath, covers
 from l2sync.node.base.context import Context, exclusion
-from l2sync.node.batches.incoming_batches import IncomingBatches
-from l2sync.node.batches.outgoing_batches import OutgoingBatches
-from l2sync.node.queries.lock_status import is_held, shown_locks
-from l2sync.node.safety.excluded_peers import excluded
-from l2sync.node.safety.version_mismatch import VersionMismatches
+from l2sync.node.peers.excluded_peers import excluded
+from l2sync.node.peers.version_mismatch import VersionMismatches
+from l2sync.node.receive.incoming_batches import IncomingBatches
+from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.path_failures import MAX_NAMED, entries_told
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.status import (
@@ -37,6 +36,7 @@ from l2sync.schema.status import (
     TreeInfo,
 )
 
+from .lock_status import is_held, shown_locks
 from .partial_hosts import partial_hosts
 from .requests import Requests
 from .similar_names import similar_names

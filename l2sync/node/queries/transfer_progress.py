@@ -20,10 +20,10 @@ from l2sync.node.api.events import ScanForecast
 from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
-from l2sync.node.batches.incoming_batch import IncomingBatch
-from l2sync.node.batches.incoming_batches import IncomingBatches
-from l2sync.node.batches.incoming_state import ContentState
-from l2sync.node.batches.outgoing_batches import OutgoingBatches
+from l2sync.node.receive.incoming_batch import IncomingBatch
+from l2sync.node.receive.incoming_batches import IncomingBatches
+from l2sync.node.receive.incoming_state import ContentState
+from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.status import LackInfo, PendingFileInfo, ProgressInfo
 

@@ -1,1 +1,1 @@
-"""Protection from losing data on all hosts through one fault: held deletions, tombstones, duplicate identities."""
+"""Protection from a host with outdated or duplicated state: rollbacks, clones, and forgotten tombstones."""

@@ -16,8 +16,8 @@ from l2sync.node.api import DiskEvent, Forget, RecordInSync, SetAside, TreeResum
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.base.per_tree import PerTree
+from l2sync.node.joining.stale_rejoin import StaleRejoin
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.node.tree.stale_rejoin import StaleRejoin
 
 _LOST = "this node has lost its state"
 _EVERY = 3600

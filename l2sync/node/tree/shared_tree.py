@@ -40,20 +40,20 @@ from l2sync.modtree.rights_version import ChangedInPlace, with_rights_version
 from l2sync.modtree.tree import entries_at, packed_at, put_packed
 from l2sync.native.batch_loops import inspect_entries
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
+from l2sync.node.deletions.deletion_guard import DeletionGuard
+from l2sync.node.deletions.holds import Holds
+from l2sync.node.joining.first_merge import FirstMerge
+from l2sync.node.joining.stale_rejoin import StaleRejoin
+from l2sync.node.order.caught_up import CaughtUp
 
-from .caught_up import CaughtUp
 from .change_history import Listener, PackedPairs
 from .conflict_copies import MANY_COPIES, CrowdedPaths
-from .deletion_guard import DeletionGuard
 from .delta_bases import DeltaBases
-from .first_merge import FirstMerge
-from .holds import Holds
 from .ignored_paths import IgnoredPaths
 from .local_only import LocalOnly
 from .path_failures import PathFailures
 from .peer_parts import PeerParts
 from .replication_log import ReplicationLog
-from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import Draw, WriteCounter
 

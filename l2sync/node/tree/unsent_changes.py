@@ -9,8 +9,7 @@ from l2sync.modtree import ROOT, ModTree, TreePath, paths_after, steps
 from l2sync.modtree.codec import packed_version
 from l2sync.modtree.replicas import lineage
 from l2sync.modtree.tree import entries_at
-
-from .pointer_queue import PointerQueue
+from l2sync.node.order.pointer_queue import PointerQueue
 
 MOST_NAMED = 50_000
 """The most unsent changes of this node that are held by name. Each takes 120 bytes."""

@@ -8,7 +8,7 @@ from l2sync.frames import NOID
 from l2sync.modtree import Entry, Kind, TreePath, ancestors
 from l2sync.modtree.replicas import lineage
 from l2sync.node import api
-from l2sync.node.batches.outgoing_batch import Lane
+from l2sync.node.send.outgoing_batch import Lane
 
 from .ledger import Violation
 

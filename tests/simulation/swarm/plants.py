@@ -18,8 +18,12 @@ from l2sync.frames import Feature, Header, Purpose
 from l2sync.frames import Kind as FrameKind
 from l2sync.modtree import Entry, Order, Resolution, conflict_path
 from l2sync.node.base import context
-from l2sync.node.batches import batch_composer, commit_stages, merge_plan, obsolete_entries
-from l2sync.node.tree import caught_up, deletion_guard, shared_tree, write_counter
+from l2sync.node.deletions import deletion_guard
+from l2sync.node.joining import obsolete_entries
+from l2sync.node.order import caught_up
+from l2sync.node.receive import commit_stages
+from l2sync.node.send import batch_composer
+from l2sync.node.tree import merge_plan, shared_tree, write_counter
 
 from . import applying, store
 

@@ -20,7 +20,7 @@ from l2sync.cli.status.layout import lay_out
 from l2sync.cli.status.segments import render_segments
 from l2sync.cli.status.tables import render_status
 from l2sync.modtree import TreePath
-from l2sync.node.tree.deletion_guard import Loss
+from l2sync.node.deletions.deletion_guard import Loss
 from l2sync.schema.events import Event
 from l2sync.schema.overlay import SegmentHost, SegmentInfo, SegmentLink, SegmentsInfo
 from l2sync.schema.queues import QueueInfo

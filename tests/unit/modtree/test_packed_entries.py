@@ -8,8 +8,8 @@ from l2sync.modtree import ModTree, lingering, pack_entry
 from l2sync.modtree.codec import pack_scanned, unpack_scanned, with_dots
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 from l2sync.modtree.tree import entries_at, known_paths, put_packed
-from l2sync.node.batches.merge_plan import make_plan
 from l2sync.node.tree.change_history import PackedPairs, changes
+from l2sync.node.tree.merge_plan import make_plan
 from l2sync.transfer import chunk_table
 
 from .make import file, folder, nothing, written

@@ -14,7 +14,7 @@ from l2sync.modtree.compact.records import Records
 from l2sync.modtree.entry import CONTENT_NAME, MOVED, to_entry
 from l2sync.modtree.opened_directory import NOT_OWNER
 from l2sync.native import entries_twin, twin
-from l2sync.node.tree.first_merge import are_independent
+from l2sync.node.joining.first_merge import are_independent
 from tests.unit.modtree.make import entries, file, nothing, written
 
 PARTS = [b"a", b"/", b".", b"..", b"\0", b"2", b"~1", b".l2sync", b"L2SYNC", b"\xef\xbb\xbf", b"n" * 254, b"d/" * 127]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from l2sync.node.tree.caught_up import CaughtUp
+from l2sync.node.order.caught_up import CaughtUp
 
 SENDER, OTHER = (SimpleNamespace(session=session, broadcast_in=None) for session in (1, 2))
 NOW = 100

@@ -16,13 +16,13 @@ from l2sync.frames import Decision, Verdict
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath, VersionVector, child_path, merge, to_entry
 from l2sync.node.api import Commit, Committed, NodeSettings, Persist, TreeSetup
 from l2sync.node.base.component import Sender
-from l2sync.node.batches.batch_commits import BatchCommits
-from l2sync.node.safety.deletion_hold import HoldManager
-from l2sync.node.safety.local_undo import make_way
-from l2sync.node.safety.pending_deletions import PendingDeletions
-from l2sync.node.tree import deletion_window
-from l2sync.node.tree.deletion_guard import LEAST, losses
-from l2sync.node.tree.deletion_window import WINDOW
+from l2sync.node.deletions import deletion_window
+from l2sync.node.deletions.deletion_guard import LEAST, losses
+from l2sync.node.deletions.deletion_hold import HoldManager
+from l2sync.node.deletions.deletion_window import WINDOW
+from l2sync.node.deletions.local_undo import make_way
+from l2sync.node.deletions.pending_deletions import PendingDeletions
+from l2sync.node.receive.batch_commits import BatchCommits
 from l2sync.node.tree.shared_tree import InitialScan, SharedTree
 
 S = 1_000_000_000

@@ -22,8 +22,8 @@ from l2sync.modtree import (
     unpack_entry,
 )
 from l2sync.node.api import NodeSettings, TreeSetup
-from l2sync.node.batches.merge_plan import make_plan
-from l2sync.node.batches.ordinary_order import choose
+from l2sync.node.send.ordinary_order import choose
+from l2sync.node.tree.merge_plan import make_plan
 from l2sync.node.tree.shared_tree import SharedTree
 
 AUTHOR, OTHER = 1, 2

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, cast
 
 from l2sync.frames import SymbolSpan
-from l2sync.node.batches.incoming_batch import IncomingBatch
+from l2sync.node.receive.incoming_batch import IncomingBatch
 
 MOST = 1024
 

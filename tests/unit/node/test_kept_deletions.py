@@ -10,7 +10,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.frames import Decision, Verdict
 from l2sync.modtree import Entry, Kind, ModTree, TreePath, VersionVector
 from l2sync.node.api import GaveBack, GiveBack, NodeSettings, TreeSetup
-from l2sync.node.safety.kept_deletions import KEPT_S, KeptDeletions
+from l2sync.node.deletions.kept_deletions import KEPT_S, KeptDeletions
 from l2sync.node.tree.shared_tree import SharedTree
 
 DAY = 1_800_000_000

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from l2sync.frames import KnownKey, key_check
-from l2sync.node.safety.key_rotation import objections
+from l2sync.node.peers.key_rotation import objections
 
 OLD, NEW, OTHER = b"o" * 32, b"n" * 32, b"x" * 32
 

@@ -15,11 +15,11 @@ import pytest
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import Commit, Committed, NodeSettings, TreeSetup
-from l2sync.node.batches.batch_commits import BatchCommits
-from l2sync.node.batches.incoming_batch import IncomingBatch
-from l2sync.node.batches.incoming_state import CommitState, ContentState
-from l2sync.node.safety.pending_deletions import PendingDeletions
-from l2sync.node.tree.holds import Withheld
+from l2sync.node.deletions.holds import Withheld
+from l2sync.node.deletions.pending_deletions import PendingDeletions
+from l2sync.node.receive.batch_commits import BatchCommits
+from l2sync.node.receive.incoming_batch import IncomingBatch
+from l2sync.node.receive.incoming_state import CommitState, ContentState
 from l2sync.node.tree.shared_tree import InitialScan, SharedTree
 
 PATH = TreePath(b"file")

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from l2sync.cluster.base.underlay import Underlay
-from l2sync.node.batches.loss_reports import LossReports
+from l2sync.node.receive.loss_reports import LossReports
 
 MS = 1_000_000
 

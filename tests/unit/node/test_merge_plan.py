@@ -13,9 +13,9 @@ from l2sync.modtree.generations import has_closing, with_generation
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.renames import are_copies
 from l2sync.modtree.replaced_directory import kept_closed
-from l2sync.node.batches.closed_ancestors import closed_ancestors, keep_closed
-from l2sync.node.batches.merge_plan import MergePlan, make_plan
-from l2sync.node.tree.deletion_guard import unversioned
+from l2sync.node.deletions.deletion_guard import unversioned
+from l2sync.node.receive.closed_ancestors import closed_ancestors, keep_closed
+from l2sync.node.tree.merge_plan import MergePlan, make_plan
 from tests.unit.modtree.make import file, folder, nothing, written
 
 

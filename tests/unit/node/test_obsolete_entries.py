@@ -8,7 +8,7 @@ import pytest
 
 from l2sync.modtree import Kind, ModTree, Observation, TreePath, finder, to_entry
 from l2sync.node.api import JoinMark, NodeSettings, TreeSetup
-from l2sync.node.batches.obsolete_entries import merge_rule
+from l2sync.node.joining.obsolete_entries import merge_rule
 from l2sync.node.tree.shared_tree import SharedTree
 
 PATH, OTHER = TreePath(b"name"), TreePath(b"other")

@@ -9,7 +9,7 @@ import pytest
 
 from l2sync.modtree import Chunk, Kind, ModTree, Observation, TreePath, pack_chunks, to_entry
 from l2sync.node.api import NodeSettings, TreeSetup
-from l2sync.node.batches.ordinary_order import choose
+from l2sync.node.send.ordinary_order import choose
 from l2sync.node.tree.shared_tree import SharedTree
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from l2sync.frames import Stage
-from l2sync.node.batches.outgoing_batch import OfferState, OutgoingBatch, Progress
+from l2sync.node.send.outgoing_batch import OfferState, OutgoingBatch, Progress
 from l2sync.transfer import BatchSender, chunk_table
 
 

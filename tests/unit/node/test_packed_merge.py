@@ -13,11 +13,11 @@ from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, compare_with
 from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.node.api import JoinMark, NodeSettings, TreeSetup
-from l2sync.node.batches.commit_stages import CommitStages
-from l2sync.node.batches.merge_plan import make_plan
-from l2sync.node.batches.obsolete_entries import merge_rule
+from l2sync.node.deletions.deletion_guard import losses
+from l2sync.node.joining.obsolete_entries import merge_rule
+from l2sync.node.receive.commit_stages import CommitStages
 from l2sync.node.tree.change_history import changes
-from l2sync.node.tree.deletion_guard import losses
+from l2sync.node.tree.merge_plan import make_plan
 from l2sync.node.tree.shared_tree import SharedTree
 from tests.unit.modtree.make import file, folder, nothing, written
 

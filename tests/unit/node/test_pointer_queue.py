@@ -6,7 +6,7 @@ import pytest
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath, to_entry
 from l2sync.modtree.order import paths_in_order
-from l2sync.node.tree.pointer_queue import PointerQueue
+from l2sync.node.order.pointer_queue import PointerQueue
 from l2sync.node.tree.unsent_changes import UnsentChanges
 from tests.unit.modtree.make import file, nothing, written
 

@@ -8,8 +8,8 @@ from l2sync.frames import Done, Stage
 from l2sync.modtree import Entry, Kind, ModTree, TreePath
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import NodeSettings, TreeSetup
-from l2sync.node.batches.outgoing_batch import OutgoingBatch
-from l2sync.node.batches.refused_paths import RefusedPaths
+from l2sync.node.send.outgoing_batch import OutgoingBatch
+from l2sync.node.send.refused_paths import RefusedPaths
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.transfer import BatchSender, chunk_table
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.modtree import Kind, Observation, TreePath
-from l2sync.node.tree.repacks import RECENT
+from l2sync.node.deletions.repacks import RECENT
 
 from .test_deletion_window import Given, S, named
 

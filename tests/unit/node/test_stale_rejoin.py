@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath, to_entry
-from l2sync.node.tree.deletion_guard import unversioned
-from l2sync.node.tree.stale_rejoin import StaleRejoin
+from l2sync.node.deletions.deletion_guard import unversioned
+from l2sync.node.joining.stale_rejoin import StaleRejoin
 
 PATH = TreePath(b"f")
 HERE, THERE = 1 << 40, 2 << 40

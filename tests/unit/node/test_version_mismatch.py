@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from l2sync.frames import CROSSED, VERSION
-from l2sync.node.safety.version_mismatch import VersionMismatches
+from l2sync.node.peers.version_mismatch import VersionMismatches
 
 
 @pytest.mark.parametrize(("version", "remedy"), [(VERSION | CROSSED, "set `segment`"), (VERSION + 1, "same release")])

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 import pytest
 
 from l2sync.modtree import Kind, ModTree, Observation, TreePath
-from l2sync.node.tree.deletion_guard import DeletionGuard
-from l2sync.node.tree.deletion_window import WINDOW
+from l2sync.node.deletions.deletion_guard import DeletionGuard
+from l2sync.node.deletions.deletion_window import WINDOW
 
 from .test_deletion_window import Given, S, named
 from .test_repacks import file

@@ -21,7 +21,7 @@ from benchmarks.trees import make_tree
 
 from l2sync.agent.host.malloc_tuning import tame_collector
 from l2sync.modtree import ROOT, Entry, ModTree, Observation, pack_entry, to_entry, unpack_entry
-from l2sync.node.batches.merge_plan import make_plan
+from l2sync.node.tree.merge_plan import make_plan
 from l2sync.store import TreeOptions, TreeStore
 from l2sync.store.watch.inotify import InotifyWatcher
 from l2sync.transfer import chunk_table

@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from l2sync.modtree import ModTree, TreePath
-from l2sync.node.batches.merge_plan import is_news, make_plan
+from l2sync.node.tree.merge_plan import is_news, make_plan
 from l2sync.store.scan.hard_links import Name, labels
 from tests.rig.replica import Replica, differences
 

@@ -1,0 +1,1 @@
+"""Mass deletions: the guard that holds them, and their approval or restore."""

@@ -1,0 +1,1 @@
+"""The order of pointers across hosts: what a sender queues, and how a receiver catches up (decision 121)."""

@@ -1,0 +1,158 @@
+"""The stages of a commit.
+
+Conflict copies are durable before the files that they are copies of are replaced. A directory that keeps out other
+users than before has its new attributes before anything is put into it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from functools import cache
+
+from l2sync.modtree import Kind, Target, TreePath, ancestors
+from l2sync.modtree.opened_directory import opens, relies_on, shows, takes_away
+from l2sync.modtree.order import must_follow
+from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries, PackedTargets
+from l2sync.node.api import Committed
+from l2sync.node.tree.merge_plan import MergePlan
+
+
+@dataclass(slots=True)
+class CommitStages:
+    """The targets of one batch that are still to be committed, stage by stage, and the results so far.
+
+    Invariant: a target is left out if one of its conflict copies could not be made. Its version would say that it
+    includes the version that lost, which no file would hold then.
+    """
+
+    waiting: list[list[Target]]
+    conflict_copies: Mapping[TreePath, frozenset[TreePath]]
+    """For each path, the conflict copies that must be in place before it may be replaced."""
+    gave_way: Set[TreePath] = frozenset()
+    """As in `MergePlan`. Other nodes are sent these paths once they are in place."""
+    closing: Set[TreePath] = frozenset()
+    """The directories that are closed in a stage before their new content."""
+    changed: set[TreePath] = field(default_factory=set)
+    failed: dict[TreePath, str] = field(default_factory=dict)
+    lacking: set[TreePath] = field(default_factory=set)
+    """Targets of earlier stages that are not in place."""
+    applied: int = 0
+    doing: PackedTargets = field(default_factory=lambda: PackedTargets(()))
+    files: PackedEntries = NO_ENTRIES
+    expected: Sequence[bytes | None] = ()
+    """Both as in `MergePlan`. There are some only if there is one stage."""
+
+    @classmethod
+    def of(cls, plan: MergePlan) -> CommitStages:
+        """Divide a plan into stages. Mostly there is only one."""
+        targets = plan.as_targets()
+        if plan.files and (plan.conflict_copies or any(opens(one.entry, one.expected) for one in targets)):
+            plan.unpack()
+            targets = plan.as_targets()
+        opened_last = _opened_last(targets)
+        closing = _closed_first(targets, opened_last)
+        if not (plan.conflict_copies or closing):
+            return cls([targets], {}, plan.gave_way, files=plan.files, expected=plan.expected)
+        by_path = {target.entry.path: target for target in targets}
+        copies_of = {
+            path: frozenset(copies & by_path.keys()) for path, copies in plan.conflict_copies.items() if path in by_path
+        }
+        copies = frozenset().union(*copies_of.values())
+        above = {a for copy in copies for a in ancestors(copy) if a in by_path and _precedes_copies(by_path[a])}
+        above = (above - opened_last) | closing
+
+        @cache
+        def height(path: TreePath) -> int:
+            before = copies_of.get(path, frozenset()) | above.intersection(ancestors(path))
+            return 1 + max(map(height, before), default=-1)
+
+        early = copies | above
+        last = 1 + max(map(height, early), default=-1)
+        rounds: list[list[Target]] = [[] for _ in range(last + 1)]
+        for target in targets:
+            path = target.entry.path
+            rounds[height(path) if path in early else last].append(target)
+        return cls(rounds, copies_of, plan.gave_way, closing)
+
+    def next(self) -> PackedTargets:
+        """The targets of the next stage, without those whose conflict copies are missing."""
+        doing = list[Target]()
+        for target in self.waiting.pop(0):
+            path = target.entry.path
+            if self.lacking and (missing := self.conflict_copies.get(path, frozenset()) & self.lacking):
+                self.lacking.add(path)
+                reasons = (self.failed[copy] for copy in missing if copy in self.failed)
+                why = next(reasons, "something else is at its path")
+                self.failed[path] = f"its conflict copy cannot be made: {why}"
+            else:
+                doing.append(target)
+        self.doing = PackedTargets(doing, self.files, self.expected)
+        return self.doing
+
+    def take_stranded(self) -> list[Target]:
+        """Remove the targets that must come again because a user has changed a directory that was to be closed.
+
+        Those are the ones below it, and the pointers and deletions, which would overtake them.
+        """
+        unclosed, stranded = self.changed.intersection(self.closing), list[Target]()
+        for stage in self.waiting if unclosed else ():
+            left = {one.entry.path for one in stage if must_follow(one.entry)} | unclosed
+            late = {
+                one.entry.path for one in stage if not left.isdisjoint((one.entry.path, *ancestors(one.entry.path)))
+            }
+            stranded += (one for one in stage if one.entry.path in late)
+            stage[:] = [one for one in stage if one.entry.path not in late]
+            self.lacking |= late
+        return stranded
+
+    def done(self, event: Committed) -> None:
+        """Record the result of a stage."""
+        made = set(PackedEntries.of(event.applied).paths)
+        self.applied += len(made)
+        self.lacking.update(set(self.doing.paths()) - made)
+        self.changed.update(event.changed)
+        self.failed.update(event.failed)
+
+
+def _opened_last(targets: list[Target]) -> set[TreePath]:
+    """The directories whose opening would show what other targets remove, replace or narrow."""
+    opened = (target for target in targets if opens(target.expected, target.entry))
+    openings = {target.entry.path: (target.expected, target.entry) for target in opened if target.expected}
+    pairs = ((target.expected, target.entry) for target in (targets if openings else ()))
+    outdated = (old for old, new in pairs if old is not None and not old.deleted and takes_away(old, new))
+    return {path for old in outdated for path in openings.keys() & ancestors(old.path) if shows(*openings[path], old)}
+
+
+def _closed_first(targets: list[Target], opened_last: Set[TreePath]) -> set[TreePath]:
+    """The directories that other targets rely on, and that a commit closes only at its end, if at all.
+
+    A commit narrows a mode at once. But owner, group and ACL change last, and if that fails, the old mode comes back.
+    One that is ``opened_last`` can't go first, so `OpeningGate` withholds its new content.
+    """
+    directories = (one for one in targets if one.entry.kind is Kind.DIR and opens(one.entry, one.expected))
+    early = (target for target in directories if target.entry.path not in opened_last and not _only_narrows(target))
+    closing = {target.entry.path: target.entry for target in early}
+    others = (one for one in targets if not opens(one.entry, one.expected)) if closing else ()
+    below = ((one, top) for one in others for top in ancestors(one.entry.path) if top in closing)
+    return {top for one, top in below if relies_on(closing[top], one.expected, one.entry)}
+
+
+def _only_narrows(target: Target) -> bool:
+    new, old = target.entry, target.expected
+    same = old is not None and (old.uid, old.gid, old.xattrs) == (new.uid, new.gid, new.xattrs)
+    return old is not None and same and not new.mode & ~old.mode
+
+
+def _precedes_copies(target: Target) -> bool:
+    """Whether a target must be in place before a conflict copy is made below it.
+
+    That holds for a directory that is new, or may take a permission away. Any other stays in the last stage, so that a
+    renamed directory does not get its attributes before older changes are in place.
+    """
+    new, old = target.entry, target.expected
+    if new.kind is not Kind.DIR:
+        return False
+    if old is None or old.kind is not Kind.DIR or (old.uid, old.gid, old.xattrs) != (new.uid, new.gid, new.xattrs):
+        return True
+    return bool(old.mode & ~new.mode or (old.mode ^ new.mode) & ~0o777)

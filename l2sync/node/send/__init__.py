@@ -1,0 +1,1 @@
+"""The batches that this node sends: their composition, locks, pacing and release."""
