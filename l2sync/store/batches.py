@@ -28,7 +28,7 @@ from .fs.tree_root import Beneath, System
 from .history.opened_directories import note_openings
 from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
-from .index.index import Index
+from .index.index import Index, Row
 from .index.journal import Noted
 from .index.restricted_files import RestrictedFiles
 from .recovery.interrupted_commits import InterruptedCommits
@@ -42,10 +42,10 @@ from .staging.free_space import Reservations
 from .staging.io_threads import IoThreads
 from .staging.pending_io import sync_overlapped
 from .staging.prepare import Preparation, StagingResult
+from .staging.retired_files import sweep
 from .staging.reusable_staging import ReusableStaging
 from .staging.spare_files import SpareFiles
 from .staging.staging import StagedBatch
-from .staging.sweep import sweep
 from .watch.watcher import OwnArrivals
 
 BatchKey: TypeAlias = tuple[int, int]
@@ -92,6 +92,8 @@ class Batches:
         """Removes the files that commits replace."""
         self.interrupted = InterruptedCommits(index, versions)
         """The commits that ended half-way."""
+        self.former: list[tuple[TreePath, Row]] = []
+        """The rows that recent commits have replaced. They tell a retired file's path and content."""
         self._unswept_bytes = 0
         self.arrivals = OwnArrivals()
         self.threads: IoThreads | None = None
@@ -204,10 +206,8 @@ class Batches:
                     unplaced,
                     self.confinements,
                 )
-                try:
-                    result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
-                finally:
-                    self._versions.former.add(applier.former_rows().items())
+                result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
+            self.former += applier.known.items()
             refreshed = applier.refreshed
             if tick := beneath.long_tick:
                 records = records._replace(signatures=[flag_if_racy(sig, started, tick) for sig in records.signatures])

@@ -28,7 +28,7 @@ The group's bits are also the mask of an access control list: while they are cle
 """
 AREAS = (b"staging", b"versions", b"aside", COPIES, _RECORDS, RETIRED)
 """The directories in a private directory."""
-_FILES = (b"id", b"written", b"settled")
+_FILES = (b"id", b"written")
 _HALF_MARKED = "id.new"
 """The marker while it is written for the first time. A crash may leave it."""
 

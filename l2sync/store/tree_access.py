@@ -19,7 +19,6 @@ from .root.mounts import Mounts
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.mapped_writes import comparing_old_files
-from .staging.annexes import annexes_of
 from .staging.retired_files import retiring_into
 
 _OUR_FAULT = (sqlite3.ProgrammingError, sqlite3.IntegrityError, sqlite3.NotSupportedError)
@@ -38,7 +37,6 @@ class TreeAccess:
         batches: Batches,
         copies_aside: bool,
         writers: WriterTest,
-        mounted: MountedFiles,
     ) -> None:
         self._index = index
         self._guard = guard
@@ -48,7 +46,7 @@ class TreeAccess:
         self._batches = batches
         self._copies_aside = copies_aside
         self._writers = writers
-        self.mounted = mounted
+        self.mounted = MountedFiles(index)
         self._recovered = False
         self._index_failed = False
         self._held: Beneath | None = None
@@ -101,9 +99,8 @@ class TreeAccess:
                 self._batches.clean(beneath, self._mounts.fresh)
             with (
                 rescuing_into(beneath),
-                self._writers.operation(beneath),
-                annexes_of(beneath).operation(self._index),
                 retiring_into(beneath),
+                self._writers.operation(beneath),
                 comparing_old_files(beneath, self._index),
             ):
                 yield

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from functools import partial
 from pathlib import Path
 
 from l2sync.modtree import Entry, TreePath
 
 from .fs.tree_root import Beneath
-from .history.former_content import add_former_row
 from .history.kept import Kept
 from .history.kept_content import WantedChunk
 from .history.resolve_conflict import Resolver, Settled
@@ -19,7 +17,6 @@ from .history.unindexed_files import unindexed_file
 from .history.versions import Versions, kept_copies_of, kept_versions
 from .index.index import Index
 from .root.privileges import Privileges
-from .staging.swap import noting_old_files
 from .tree_access import TreeAccess
 
 
@@ -45,14 +42,6 @@ class TreeHistory:
         self._trust = trust
         self._node_name = node_name
 
-    @contextmanager
-    def _replacing(self) -> Iterator[Beneath]:
-        with (
-            self._access.replacing() as beneath,
-            noting_old_files(partial(add_former_row, self._index, self._versions.former, beneath.home)),
-        ):
-            yield beneath
-
     def versions(self, under: TreePath | None = None) -> list[Kept]:
         """The kept versions (of a path, its conflict copies and all below it), oldest first.
 
@@ -68,7 +57,7 @@ class TreeHistory:
 
         Raises CannotRestore, Paused.
         """
-        with self._replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
+        with self._access.replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
             return restore(beneath, self._index, keeping, wanted(beneath, path, version), self._trust, absent)
 
     def restore(self, path: TreePath, version: bytes | None) -> tuple[list[TreePath], dict[TreePath, str]]:
@@ -84,7 +73,7 @@ class TreeHistory:
         gone = set(paths)
         if not gone:
             return RestoreResult(), []
-        with self._replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
+        with self._access.replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
             return restore_missing(beneath, self._index, keeping, gone, self._trust, absent)
 
     def give_back(self, paths: Iterable[TreePath]) -> tuple[list[TreePath], list[TreePath]]:
@@ -131,7 +120,7 @@ class TreeHistory:
 
     @contextmanager
     def _resolver(self) -> Iterator[Resolver]:
-        with self._replacing() as beneath, self._versions.keeping(beneath, ()) as keeping:
+        with self._access.replacing() as beneath, self._versions.keeping(beneath, ()) as keeping:
             # Other nodes' deletions are kept for some minutes even if no versions are. A user who resolves a conflict
             # has seen what goes. So `brief` keeps a losing version only if the versions belong to several users.
             yield Resolver(beneath, self._index, keeping, self._node_name, brief=self._versions.brief)

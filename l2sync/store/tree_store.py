@@ -25,7 +25,7 @@ from .commit.unclosed_directories import UnclosedDirectories
 from .fs.tree_root import Beneath
 from .fs.usable_space import usable_space
 from .history.ancestor_records import RecordWriter
-from .history.mounted_files import MountedFiles, Notice
+from .history.mounted_files import Notice
 from .history.opened_directories import forget_openings
 from .history.quarantine import set_aside
 from .history.versions import Versions
@@ -52,12 +52,10 @@ from .scan.scan_request import ScanReport, ScanRequest
 from .scan.scan_result import Deferral, Delay, ScanResult, unpack_files
 from .scan.scan_session import ScanSession
 from .scan.stat_sweep import differing
-from .staging.annexes import annexes_of
 from .staging.free_space import margin_of
 from .staging.io_threads import IoThreads, Meanwhile
-from .staging.old_file_watches import watches_of
 from .staging.prepare import StagingResult
-from .staging.sweep import sweep
+from .staging.retired_files import sweep
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
 from .watch.watcher import OwnArrivals, take_closed_files
@@ -118,7 +116,6 @@ class TreeStore:
             self._batches,
             options.copies_aside,
             self.open_files.writers,
-            MountedFiles(index, self._versions.former),
         )
         self.history = TreeHistory(self._access, index, guard.root, self._versions, self.trust, node_name)
         """Kept versions and conflicts, for those who bring them back and settle them."""
@@ -166,8 +163,8 @@ class TreeStore:
 
     def _relieve(self, beneath: Beneath) -> None:
         """The file system is full: free what is kept only for a while."""
+        sweep(beneath)
         self._batches.reservations.free_caches(beneath, self.room[1], BALLAST_SIZE)
-        self._access.mounted.free_space(beneath)
         self._batches.spares.clear()
         self.hashing.busy.clear()
 
@@ -258,14 +255,13 @@ class TreeStore:
                 with self.open_files.writers.operation(beneath):
                     self._databases.check(beneath)
                     if not self._mounts.view.crossed:
-                        with annexes_of(beneath).operation(self.index):
-                            self._access.mounted.settle(beneath, self._versions)
+                        self._access.mounted.settle(beneath, self._versions, self._batches.former)
                 if self._mounts.view.crossed:
                     with self._access.trusted() as beneath:  # entering the tree opens its other file systems
                         for system in beneath.systems[1:]:
                             with suppress(OSError):
                                 restore_ballast(system, usable_space(os.fstatvfs(system.fd)))
-                        self._access.mounted.settle(beneath, self._versions)
+                        self._access.mounted.settle(beneath, self._versions, self._batches.former)
         except Paused as paused:
             self.hashing.clear()  # its descriptors would keep the file system from being unmounted
             self.held = paused.held
@@ -414,7 +410,7 @@ class TreeStore:
     @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the tree as a whole. Any thread."""
-        notes = self.notes + self.options.warnings + self._access.notes + self._access.mounted.warnings
+        notes = self.notes + self.options.warnings + self._access.notes
         rights = self._batches.confinements.warnings + self._batches.restricted.warnings
         return notes + self.ignore_rules.warnings + self._databases.warnings + rights
 
@@ -564,8 +560,6 @@ class TreeStore:
             self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
             result = self._batches.commit(beneath, key, local, last, self.options.devices)
             flag_suspects(beneath, self.index, self._scans.seen, set(result.changed))
-            if watches_of(beneath).is_crowded:
-                self._access.mounted.settle(beneath, self._versions)
             applied = self.index.owners.all_portable(result.applied)
             result.applied = applied if targets.files else list(applied)
             result.failed.update(refused)

@@ -121,7 +121,7 @@ def test_an_agent_that_cannot_see_all_mounts_warns(
     inside = ["unshare", "--mount", *namespaces, "sh", "-ec", f'{setup}; shift; exec "$@"', agent.place, agent.tree]
     l2sync = [*inside, sys.executable, "-m", "l2sync.cli"]
     checked = agent.host.run([*l2sync, "check", "--config", agent.config], capture_output=True, text=True, check=True)
-    assert ("misses changes" in checked.stderr) == bool(warning) and (warning or "") in checked.stderr
+    assert ("its writes are lost" in checked.stderr) == bool(warning) and (warning or "") in checked.stderr
     if warning:
         l2sync.insert(1, "--kill-child")
         with open(agent.place / "log", "ab") as log:

@@ -41,7 +41,6 @@ from l2sync.store.scan.reported_paths import ReportedPaths
 from l2sync.store.scan.scan_session import ScanSession
 from l2sync.store.staging.checked_directories import indexed_access
 from l2sync.store.staging.deferred_free import DeferredFree
-from l2sync.store.staging.retired_files import sweep_annexes
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put, take
 from l2sync.store.watch.watcher import OwnArrivals
@@ -166,7 +165,6 @@ class Applier:
             with self._batch.exchanging(), contextlib.closing(self._late_writers):
                 self._change_names(jobs)
                 SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
-            sweep_annexes()
             self._outdated.forget(job.entry for job in self._ended)
             self._outdated.forget(entry for entry, _ in self._records)
             self._outdated.forget(self._old_files.applied())
@@ -185,15 +183,6 @@ class Applier:
             signed = self._signed(entries)  # after the sync: the index names only what is durable (decision 32)
         self._result.applied = signed.entries
         return self._result, signed
-
-    def former_rows(self) -> dict[TreePath, Row]:
-        """The rows that the commit may have replaced, each with a signature if its file was seen."""
-        seen = ((job.path, job.row, job.status) for job in self._ended)
-        return self.known | {
-            path: row._replace(signature=signature(status))
-            for path, row, status in seen
-            if row and status and not row.signature
-        }
 
     def _supply_all(self) -> list[Job]:
         """Stage the content that is still lacking. Returns the jobs that are left, in order."""

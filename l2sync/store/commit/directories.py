@@ -27,9 +27,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
-from l2sync.store.staging.annexes import annexes_of
 from l2sync.store.staging.checked_directories import Checked
-from l2sync.store.staging.retired_files import remove_directory
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put
 
@@ -291,19 +289,17 @@ class CommitDirectories:
         tops = {system.top: system.fd for system in self._beneath.systems}
         for base in map(os.fsencode, os.listdir(rewound(directory))):
             child = TreePath(prefix + base)
-            status = os.fstat(tops[child]) if child in tops else stat_beneath(directory, base)
-            if not annexes_of(self._beneath).has(base, status):
-                yield child, status, known.get(child)
+            yield child, os.fstat(tops[child]) if child in tops else stat_beneath(directory, base), known.get(child)
 
     def remove(self, job: Job, directory: int) -> bool:
         """Remove a directory, with what is expendable in it. Returns False if anything else is in it."""
         try:
             try:
-                remove_directory(name(job.path), directory)
+                os.rmdir(name(job.path), dir_fd=directory)
             except OSError as error:
                 if error.errno not in NOT_EMPTY or not self._cleared(job):
                     raise
-                remove_directory(name(job.path), directory)
+                os.rmdir(name(job.path), dir_fd=directory)
         except OSError as error:
             if error.errno not in NOT_EMPTY:
                 raise
@@ -325,12 +321,10 @@ class CommitDirectories:
         reason = ONLY_IGNORED
         with os.scandir(rewound(self._directories.get(job.path))) as listing:
             for item in listing:
-                child, status = TreePath(job.path + b"/" + os.fsencode(item.name)), item.stat(follow_symlinks=False)
-                if annexes_of(self._beneath).has(name(child), status):
-                    reason = f"{display_path(child)} holds an old file; stop what uses that, and merge any write to it"
-                elif kind_of(status, self._special) and not self._ignore(child, item.is_dir()):
+                child = TreePath(job.path + b"/" + os.fsencode(item.name))
+                if kind_of(item.stat(follow_symlinks=False), self._special) and not self._ignore(child, item.is_dir()):
                     return None
-                elif reason == ONLY_IGNORED and (self._ignore.exclude(child) or not self._ignore(child, item.is_dir())):
+                if self._ignore.exclude(child) or not self._ignore(child, item.is_dir()):
                     reason = "the directory contains excluded or special files that are not synced"
         return reason
 

@@ -13,7 +13,6 @@ from l2sync.store.fs.openat import DIRECTORY, open_beneath, rewound, stat_beneat
 from l2sync.store.fs.transit import is_transit
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.scan.listing import names_in
-from l2sync.store.staging.retired_files import exempting
 from l2sync.store.staging.swap import Raced, take
 
 _DEEPEST = 128
@@ -51,8 +50,7 @@ def _remove(child: bytes, is_directory: bool, above: int, owner: int, spare: tup
         if stat.S_ISDIR(status.st_mode):
             raise Raced
         try:
-            with exempting():
-                take(child, above, *spare, status)
+            take(child, above, *spare, status)
         except InUse:
             raise Raced from None  # it was opened just now: the next commit finds its path
         return

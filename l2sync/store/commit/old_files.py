@@ -25,9 +25,7 @@ from l2sync.store.fs.writers import current_test
 from l2sync.store.history.versions import Keeping
 from l2sync.store.index.index import Row
 from l2sync.store.staging.checked_directories import Checked
-from l2sync.store.staging.old_file_watches import watches_of
-from l2sync.store.staging.retired_files import open_retired
-from l2sync.store.staging.retired_names import retired_name
+from l2sync.store.staging.retired_files import open_retired, retired_name
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.staging.swap import Exchanged, finish_taking, is_diverting
 
@@ -156,9 +154,6 @@ class OldFiles:
             (path[start:], row.signature, new.name if new else self._batch.fresh_name(), bool(new), *kept, chunk)
             for (_, path, _, row, new, chunk), kept in zip(files, names, strict=True)
         ]
-        watches = watches_of(self._batch.beneath)
-        for one in old:
-            watches.add_child(one[0], directory)
         with opened(areas[0]) if plan is None else contextlib.nullcontext():
             results = take_files(directory, self._batch.fd, areas, old, ONE_SHOTS.fileno())
         if (stop := max(states := [state for state, _, _ in results])) >= MOVED:

@@ -7,8 +7,6 @@ import errno
 import os
 import shutil
 import stat
-from collections.abc import Callable
-from typing import TypeAlias
 
 from .descriptor import opened
 from .file_handle import FileHandle, give_like, same_thing
@@ -21,17 +19,6 @@ MAX_DEPTH = 256
 """Levels of directories that are copied. Each takes open descriptors."""
 _READ = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
 _WRITE = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-
-Remove: TypeAlias = Callable[[bytes, int, os.stat_result], None]
-"""Removes an open directory's child, which has this status: a file or an empty directory. Raises OSError."""
-
-
-def remove_staged(child: bytes, directory: int, status: os.stat_result) -> None:
-    """The `Remove` for what has never been in the tree."""
-    if stat.S_ISDIR(status.st_mode):
-        os.rmdir(child, dir_fd=directory)
-    else:
-        os.unlink(child, dir_fd=directory)
 
 
 class Copy:
@@ -78,18 +65,19 @@ class Copy:
         except FileNotFoundError:
             return
 
-    def remove_original(self, child: bytes, directory: int, remove: Remove, depth: int = 0) -> None:
+    def remove_original(self, child: bytes, directory: int, depth: int = 0) -> None:
         """Remove what was copied. Raises OSError; Swapped at a file that is new or has changed since: that stays."""
         with FileHandle(child, directory) as source:
-            status = source.status
-            if stat.S_ISDIR(status.st_mode):
-                for below in _children(source, depth):
-                    self.remove_original(below, source.fd, remove, depth + 1)
-            elif self._ctimes.get(_identity(status)) != status.st_ctime_ns:
-                raise Swapped(os.fsdecode(child))
-            remove(child, directory, status)
-            if status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode):
-                self._ctimes[_identity(status)] = os.fstat(source.fd).st_ctime_ns
+            if not stat.S_ISDIR(source.status.st_mode):
+                if self._ctimes.get(identity := _identity(source.status)) != source.status.st_ctime_ns:
+                    raise Swapped(os.fsdecode(child))
+                os.unlink(child, dir_fd=directory)
+                if source.status.st_nlink > 1:
+                    self._ctimes[identity] = os.fstat(source.fd).st_ctime_ns
+                return
+            for below in _children(source, depth):
+                self.remove_original(below, source.fd, depth + 1)
+        os.rmdir(child, dir_fd=directory)
 
     def _copy(self, source: FileHandle, name: bytes, target: int, path: bytes, sync: bool) -> None:
         status = source.status

@@ -14,7 +14,7 @@ from .process_files import in_initial_pid_namespace
 from .tree_root import TMPFS_MAGIC
 
 _DIRECTORY = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
-_EFFECT = "one that mounts a single file of the tree misses changes unnoticed"
+_EFFECT = "if one mounts a single file of the tree, its writes are lost once that file is replaced"
 
 
 class HiddenMounts(NamedTuple):

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
-
-from blake3 import blake3
 
 from l2sync.modtree import ROOT, Entry, Kind, name
 
@@ -64,10 +61,3 @@ def holds(child: bytes, directory: int, entry: Entry, xattrs: Xattrs) -> bool:
     """Whether a file that no user can reach has the entry's content and extended attributes. Raises OSError."""
     read = read_again(child, directory, entry, xattrs, wait=False)
     return read is not None and (read.chunks, read.xattrs) == (entry.chunks, xattrs.kept(entry.xattrs))
-
-
-def content_digest(child: bytes, directory: int, xattrs: Xattrs) -> bytes:
-    """The hash of a file's content, in 32 hexadecimal digits; empty if it can't be read, or changes meanwhile."""
-    with suppress(OSError, Unsettled):
-        return blake3(hash_file(child, directory, xattrs, wait=False).chunks).hexdigest(16).encode()
-    return b""

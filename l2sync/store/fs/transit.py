@@ -27,7 +27,7 @@ from .xattrs import remove_default_acl
 PREFIX = b".l2sync-transit."
 HIDDEN = b"hidden-"
 """Begins the name of something staged to which no user has had access, so that it may be removed."""
-MODE = stat.S_ISVTX | 0o700
+_MODE = stat.S_ISVTX | 0o700
 """The sticky bit marks a transit directory: a user can give the name to a directory of root, but not the mode."""
 _FS_IOC_FSGETXATTR = 0x801C581F
 _FS_IOC_FSSETXATTR = 0x401C5820
@@ -46,10 +46,10 @@ class OtherProject(OSError):
 class Transit:
     """A new transit directory, open as ``fd``. Only the agent can enter it."""
 
-    def __init__(self, directory: int, name: bytes = b"") -> None:
+    def __init__(self, directory: int) -> None:
         """Raises OSError; Swapped if a user puts something else at its name."""
-        name = name or PREFIX + secrets.token_hex(8).encode()
-        os.mkdir(name, MODE, dir_fd=directory)
+        name = PREFIX + secrets.token_hex(8).encode()
+        os.mkdir(name, _MODE, dir_fd=directory)
         self.fd = -1
         self._count = 0
         try:
@@ -98,13 +98,8 @@ class Transit:
 
 def is_transit(name: bytes, status: os.stat_result) -> bool:
     """Whether a directory's child is a transit directory."""
-    return has_transit_mode(status) and name.startswith(PREFIX)
-
-
-def has_transit_mode(status: os.stat_result) -> bool:
-    """Whether this is a directory with the owner and the mode of a transit directory."""
     marked = status.st_mode & (stat.S_ISVTX | 0o077) == stat.S_ISVTX and status.st_uid == os.geteuid()
-    return marked and stat.S_ISDIR(status.st_mode)
+    return marked and stat.S_ISDIR(status.st_mode) and name.startswith(PREFIX)
 
 
 def remove_own(transit: int) -> list[bytes]:
@@ -158,21 +153,6 @@ def remove_transit(transit: int) -> None:
 def is_other_domain(area: int, directory: int) -> bool:
     """Whether a rename from one open directory to another is known to fail. It may fail for other causes, too."""
     return os.fstat(area).st_dev != os.fstat(directory).st_dev or _project(directory) not in (None, _project(area) or 0)
-
-
-def domain_of(directory: int) -> tuple[int, int | None]:
-    """Device and inherited project of an open directory. A rename between two with the same usually works."""
-    return os.fstat(directory).st_dev, _project(directory)
-
-
-def admit_all_projects(directory: int) -> bool:
-    """Let files of any project be renamed into an open directory. Returns whether that has changed anything."""
-    with contextlib.suppress(OSError):  # the kernel allows it only in the initial user namespace
-        flags, *rest = _FSXATTR.unpack(fcntl.ioctl(directory, _FS_IOC_FSGETXATTR, bytes(_FSXATTR.size)))
-        if flags & _PROJINHERIT:
-            fcntl.ioctl(directory, _FS_IOC_FSSETXATTR, _FSXATTR.pack(flags & ~_PROJINHERIT, *rest))
-            return True
-    return False
 
 
 def join_project(child: bytes, directory: int, expected: os.stat_result) -> None:

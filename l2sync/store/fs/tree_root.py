@@ -94,10 +94,6 @@ class System:
         """Whether the file system is mounted within the tree."""
         return self.top != ROOT
 
-    def path_of(self, place: bytes) -> bytes:
-        """The path in the tree of a place below the top of this file system."""
-        return self.top + b"/" + place if self.nested else place
-
     @property
     def private(self) -> int:
         """Descriptor of the private directory. It stays open after its first use, so a rename changes nothing (decision
@@ -197,8 +193,6 @@ class Beneath:
         self._above: frozenset[TreePath] = frozenset()
         self.renew: Callable[[], None] | None = None
         """What `subscribe` was given, for scans to call. None: nobody tracks the mounts below this root."""
-        self.on_close: list[Callable[[], None]] = []
-        """What `close` calls."""
         self.copies_aside = False
         """Whether new conflict copies go to the copy area."""
         self.has_unscanned_copy = False
@@ -305,8 +299,6 @@ class Beneath:
     def close(self) -> None:
         """Close the root. Later calls on this object fail with EBADF."""
         self.home.close()
-        for release in self.on_close:
-            release()
 
 
 def _open_root(root: Path) -> int:

@@ -51,14 +51,12 @@ class Watch:
     ``number``: its watch descriptor; negative if it could not be watched.
     """
 
-    __slots__ = ("has_ended", "is_broken", "number")
+    __slots__ = ("is_broken", "number")
 
     def __init__(self, number: int = -1) -> None:
         self.number = number
         self.is_broken = number < 0
         """Whether the file was written, or events may be missing."""
-        self.has_ended = False
-        """Whether the kernel has ended the watch: the inode has no name any more, and nothing refers to it."""
 
 
 class WatchGroup:
@@ -143,11 +141,10 @@ class WatchGroup:
                 return is_complete
             except OSError:  # a read that fails takes no event from the queue
                 continue
-            for mask, number, _, _ in parse_events(raw) if self._watches else ():
+            for _, number, _, _ in parse_events(raw) if self._watches else ():
                 is_complete &= number != _OVERFLOW
                 for watch in self._watches.get(number, ()):
                     watch.is_broken = True
-                    watch.has_ended |= bool(mask & flags.IGNORED)
             if len(raw) < _READ_SIZE - _MAX_EVENT:
                 return is_complete
         return False
@@ -163,5 +160,3 @@ FILES = WatchGroup()
 """Writes to a file, by any of its names. Not its attributes: the agent's own links would count."""
 ONE_SHOTS = WatchGroup()
 """For one-shot watches. The events of their removal, one for each file of a batch, could overflow `FILES`."""
-OLD_FILES = WatchGroup()
-"""For the files that have left a tree. They are many, and must not use up the budget of a commit."""

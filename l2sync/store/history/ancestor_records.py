@@ -132,15 +132,6 @@ def read_record(beneath: Beneath, place: TreePath) -> list[Access]:
     return levels if record.startswith(_FORMAT) and at == len(record) else []
 
 
-def has_record(beneath: Beneath, place: TreePath) -> bool:
-    """Whether the version at ``place`` has a record; True also if that can't be told."""
-    try:
-        os.close(beneath.open(RECORD_AREA + b"/" + record_name(place), os.O_PATH))
-    except OSError as error:
-        return not isinstance(error, FileNotFoundError)
-    return True
-
-
 def record_sizes(beneath: Beneath) -> dict[bytes, int]:
     """The size of each record in bytes, by its name. Never raises OSError."""
     with contextlib.suppress(OSError), opened(beneath.open(RECORD_AREA, DIRECTORY)) as area, os.scandir(area) as found:

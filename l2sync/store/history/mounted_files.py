@@ -8,49 +8,54 @@ size, time and content, so a restart forgets nothing.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
 import secrets
 import shutil
 import stat
 from collections.abc import Iterator
+from functools import cache
 from itertools import islice
 from typing import NamedTuple
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakKeyDictionary
+
+from blake3 import blake3
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import PRIVATE, InvalidPath, TreePath, name, parent, tree_path
+from l2sync.modtree import PRIVATE, Entry, InvalidPath, Kind, TreePath, name, parent, tree_path
 from l2sync.store.fs.bind_mounts import BindMount, bind_mounts, command_of
+from l2sync.store.fs.chunker import Unsettled, hash_file
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.holdings import content_digest
+from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.mount_table import source_of
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, stat_beneath
 from l2sync.store.fs.stat import signature, signed_inode
-from l2sync.store.fs.transit import admit_all_projects, domain_of
+from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
-from l2sync.store.index.former_rows import FormerRows
-from l2sync.store.index.index import Index
-from l2sync.store.private_area import RETIRED_AREA
-from l2sync.store.staging.annexes import NAME as ANNEX
-from l2sync.store.staging.annexes import Annex, annexes_of, old_file_areas
+from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
-from l2sync.store.staging.old_file_watches import watches_of
-from l2sync.store.staging.references import References
-from l2sync.store.staging.retired_names import HOLDER, Stamp, candidate, outdated_stamp, retired_inode, stamp_of
-from l2sync.store.staging.stuck_files import stuck_files
+from l2sync.store.staging.retired_files import (
+    HOLDER,
+    MountSnapshot,
+    Stamp,
+    outdated_stamp,
+    retired_inode,
+    stamp_of,
+    sweep,
+)
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
-from l2sync.store.staging.sweep import MountSnapshot, Rescue, sweep
 
-from .former_content import FormerContent, add_former_row
 from .kept import AREA as VERSIONS
-from .unverified_files import unverified_warning
 from .versions import Versions
 
 _MAX_MOUNTS = 1024
+_MAX_FORMER = 10_000
+"""Rows that are remembered beyond a check, for kept files that it could not settle."""
 
 
 class Notice(NamedTuple):
@@ -78,25 +83,20 @@ class _Mounted(NamedTuple):
 class MountedFiles:
     """The bind mounts of what is, or was, in one tree."""
 
-    def __init__(self, index: Index, former: FormerRows) -> None:
+    def __init__(self, index: Index) -> None:
         self.notices: tuple[Notice, ...] = ()
         """As of the last check. Any thread."""
-        self.warnings: tuple[str, ...] = ()
-        """As of the last `settle`: sentences on old files that can't be removed. Any thread."""
         self.unreported: frozenset[TreePath] = frozenset()
         """As of the last check: the changed hard links of replaced files. A watcher hears only of the mounted name."""
-        self._index, self._former = index, former
+        self._index = index
         self._linked: dict[tuple[int, int], TreePath] = {}
         """The replaced files that may have other names in the tree: the path that was mounted, by inode."""
         self._unscanned: set[tuple[int, int]] = set()
         """The inodes of `unreported`. They are checked until the index has them as they are."""
-        self._touched: dict[bytes, int] = {}
-        """By name, the pinned retired files that were only touched, with the ctime (ns) at which they were read."""
         self._mounted: dict[int, _Mounted] = {}
         """By the mount's id."""
         self._table: tuple[BindMount, ...] | None = None
         self._sources = WeakKeyDictionary[System, tuple[bytes, bytes]]()
-        self._settled = WeakSet[System]()
         self._has_holders = WeakKeyDictionary[System, bool]()
 
     @contextlib.contextmanager
@@ -120,72 +120,57 @@ class MountedFiles:
             yield
         self.check(beneath)
 
-    def free_space(self, beneath: Beneath) -> None:
-        """Remove the retired files that are final, and leave the others to `settle`. Never raises OSError."""
-        content = FormerContent(beneath, mounts := MountSnapshot(), self._former)
-        sweep(beneath, mounts, Rescue(content.is_retired_intact, lambda *_: None))
+    def settle(self, beneath: Beneath, versions: Versions, former: list[tuple[TreePath, Row]]) -> None:
+        """Remove the retired files, or move them to the quarantine, and then `check`. Never raises OSError.
 
-    def settle(self, beneath: Beneath, versions: Versions) -> None:
-        """Remove the retired files, or move them to the quarantine, and then `check`. Never raises OSError."""
-        content, rescued = FormerContent(beneath, mounts := MountSnapshot(), versions.former), list[bytes]()
-        paths = versions.settle(beneath, mounts, content)
-        touched = self._touched
+        ``former``: the paths and rows that they may have had. Those that are settled are removed.
+        """
+
+        @cache
+        def by_path_and_inode() -> dict[bytes | int | None, list[Row]]:
+            rows = dict[bytes | int | None, list[Row]]()
+            for path, row in former:
+                for key in (path, signed_inode(row.signature)) if row.kind is Kind.FILE else ():
+                    rows.setdefault(key, []).append(row)
+            return rows
+
+        def is_intact(key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool | None:
+            refresh_status(child, directory)  # NFS and FUSE may still show the ctime from before its rename
+            status = stat_beneath(directory, child)
+            if (entry := _own_entry(by_path_and_inode().get(key, []), stamp, status.st_ino)) is None:
+                return None
+            if entry.size != status.st_size:
+                return False
+            read = read_again(child, directory, entry, beneath.home.xattrs, wait=False)
+            if read is None and stamp_of(stat_beneath(directory, child)) == stamp:  # a chmod, say
+                raise OSError(errno.EAGAIN, "it has changed while it was read")
+            return read is not None and read.chunks == entry.chunks
+
+        paths = versions.settle(beneath, mounts := MountSnapshot(), is_intact)
+        rescued = list[bytes]()
 
         def rescue(system: System, child: bytes, directory: int, stamp: Stamp) -> None:
-            inode, status = retired_inode(child), stat_beneath(directory, child)
-            is_pinned = status.st_ino in mounts.references(system).pinned_inodes
-            if is_pinned and touched.get(child) == status.st_ctime_ns:
-                return
-            # First, so that no write falls between the two readings.
-            digest = content_digest(child, directory, system.xattrs)
-            path = paths.get(inode) or content.path_of(system, inode, stamp) or b"inode-%d" % inode
-            if (intact := content.is_retired_intact(system, inode, child, directory, stamp)) and is_pinned:
-                touched[child] = status.st_ctime_ns
-                return
+            inode, current = retired_inode(child), stamp_of(stat_beneath(directory, child))
+            digest = _digest(system, child, directory)  # first, so that no write falls between the two readings
+            intact = False if inode in paths else is_intact(inode, child, directory, stamp)
             if intact:
-                stamp = stamp_of(status)  # so `check` removes it, unless it is mounted
-            elif intact is not None or stamp_of(status) != stamp:
+                stamp = current  # so `check` removes it, unless it is mounted
+            elif intact is not None or current != stamp:
                 stamp = outdated_stamp(stamp)  # the writer may yet restore the time
-            rest = TreePath(path.removeprefix(_prefix(system)))
+            found = (row.entry().path for row in reversed(by_path_and_inode().get(inode, ())))
+            path = paths.get(inode) or next(found, b"inode-%d" % inode)
+            rest = TreePath(path.removeprefix(system.top + b"/"))
             with self._new_holder(system, rest, stamp, digest) as fd:
-                if domain_of(fd) != domain_of(directory):
-                    admit_all_projects(fd)
                 rename_beneath(child, directory, name(rest), fd, RENAME_NOREPLACE)
             rescued.append(child)
 
-        sweep(beneath, mounts, Rescue(content.is_retired_intact, rescue))
-        self._forget_settled(beneath, versions, mounts, content)
-        systems = old_file_areas(beneath)
-        stuck = (stuck_files(system).warning(system.path_of(RETIRED_AREA)) for system in systems)
-        self.warnings = tuple(filter(None, (*stuck, *map(unverified_warning, systems))))
+        sweep(beneath, mounts, rescue)
+        if not versions.has_unsettled:
+            former.clear()
+        del former[:-_MAX_FORMER]
         if rescued:
             self._refresh(beneath, fully=True)
         self.check(beneath)
-
-    def _forget_settled(
-        self, beneath: Beneath, versions: Versions, mounts: MountSnapshot, content: FormerContent
-    ) -> None:
-        """Drop the probes, rows and watches that no old file needs any more."""
-        pinned, stuck, noted = set[int](), set[int](), None
-        for system in (systems := old_file_areas(beneath)):
-            files = stuck_files(system)
-            stuck.update(
-                retired_inode(name(TreePath(one))) for one in files.below(RETIRED_AREA) if not files.is_for_good(one)
-            )
-        with contextlib.suppress(OSError):
-            for system in systems:
-                (references := mounts.references(system)).forget_released()
-                pinned.update(references.pinned_inodes)
-                content.note_pinned(system, system not in self._settled, versions.exempt_places)
-                self._settled.add(system)
-            noted = mounts.references(beneath.home).pinned_places
-        paths, inodes = versions.unsettled_paths(stuck_files(beneath.home), noted or ()), stuck | pinned
-        if noted is not None and not paths and not stuck:
-            versions.former.clear()
-        else:
-            versions.trim_rows(lambda path, row: path in paths or signed_inode(row.signature) in inodes, noted or ())
-        self._touched = {child: at for child, at in self._touched.items() if retired_inode(child) in pinned}
-        watches_of(beneath).clear(except_for=stuck | pinned)
 
     def check(self, beneath: Beneath) -> None:
         """Set `notices`, and remove replaced files that are no longer mounted, and unchanged. Never raises OSError."""
@@ -193,11 +178,10 @@ class MountedFiles:
         notices = {_notice(one) for one in self._mounted.values() if one.is_replaced or not one.is_directory}
         before = self._linked.keys() | self._unscanned
         self._linked = {one.inode: one.path for one in self._mounted.values() if one.inode and one.is_replaced}
-        for system in old_file_areas(beneath):
+        for system in beneath.systems:
             if self._has_holders.get(system, True):
                 with contextlib.suppress(OSError):
                     notices.update(self._check_holders(beneath, system))
-        annexes_of(beneath).remove_empty()
         names = {inode: self._names_in_tree(beneath, inode) for inode in before | self._linked.keys()}
         self._unscanned = {inode for inode, changed in names.items() if any(changed.values())}
         self.unreported = frozenset(path for changed in names.values() for path in changed if changed[path])
@@ -235,13 +219,11 @@ class MountedFiles:
             for mount in table:
                 # A file that was mounted onto itself takes its mount point along, and the path shows the new file.
                 if mount.device == device and mount.source.startswith(prefix) and PRIVATE + b"/" not in mount.point:
-                    yield mount, _prefix(system), mount.source[len(prefix) :]
+                    yield mount, system.top + b"/" if system.nested else b"", mount.source[len(prefix) :]
 
     def _resolve(self, mount: BindMount, top: bytes, rest: bytes, directories: Directories) -> _Mounted | None:
         """What a mount shows; None if that is nothing that the tree has synced."""
         known = self._mounted.get(mount.id)
-        if annex := ANNEX.search(rest):
-            top, rest = b"", PRIVATE + rest[annex.end() :]
         with contextlib.suppress(InvalidPath):
             holder, _, below = rest.removeprefix(ASIDE + b"/").partition(b"/")
             if rest.startswith(ASIDE + b"/") and HOLDER.fullmatch(holder):
@@ -263,9 +245,7 @@ class MountedFiles:
     def _hold(self, beneath: Beneath, path: TreePath, child: bytes, directory: int, keep: Keep | None) -> bool:
         """Move a replaced file to the quarantine, and keep a copy as its version if that fits. Raises OSError."""
         (system, rest), status = beneath.place(path), stat_beneath(directory, child)
-        with self._new_holder(
-            system, TreePath(rest), stamp_of(status), content_digest(child, directory, system.xattrs)
-        ) as fd:
+        with self._new_holder(system, TreePath(rest), stamp_of(status), _digest(system, child, directory)) as fd:
             try:
                 rename_beneath(child, directory, name(path), fd, RENAME_NOREPLACE)
             except CrossDevice:
@@ -274,7 +254,6 @@ class MountedFiles:
                 if keep is not None and fits(fd, status.st_blocks * 512):
                     (copy := Copy(PARTIAL, fd)).make(name(path), fd)
                     try:
-                        add_former_row(self._index, self._former, system, PARTIAL, fd)
                         keep(PARTIAL, fd)
                     finally:
                         copy.discard()
@@ -302,19 +281,15 @@ class MountedFiles:
                 if held is not None and not is_mounted and (held.status.st_nlink > 1 or not _is_written(held, match)):
                     is_mounted = mounts.has(holder, held.status)
                     held = _held(system, holder)  # a mount may have written to it, and ended
-                top, inode, is_synced = _prefix(system), None, False
+                top, inode, is_synced = system.top + b"/" if system.nested else b"", None, False
                 if held is not None:
                     inode = held.status.st_dev, held.status.st_ino
                     if held.status.st_nlink > 1:
                         self._linked[inode] = TreePath(top + held.path)
                         is_synced = bool(self._names_in_tree(beneath, inode))
                 if held is not None and _is_written(held, match) and not is_synced:
-                    yield _written_notice(system, holder, held)
-                elif (
-                    is_mounted
-                    or self._is_mounted(holder, inode)
-                    or (held is not None and (held.in_use or _is_referenced(mounts.references(system), holder, held)))
-                ):
+                    yield _written_notice(top, holder, held)
+                elif is_mounted or self._is_mounted(holder, inode) or (held is not None and held.in_use):
                     continue
                 elif (
                     held is None
@@ -326,12 +301,20 @@ class MountedFiles:
                 elif digest:  # `cp -p` and mmap(2) can keep size and time
                     marked = _holder_name(outdated_stamp(stamp_of(held.status)))  # so that it isn't read again
                     rename_beneath(holder, aside, marked, aside, RENAME_NOREPLACE)
-                    yield _written_notice(system, marked, held)
+                    yield _written_notice(top, marked, held)
 
     def _is_mounted(self, holder: bytes, inode: tuple[int, int] | None = None) -> bool:
         """``inode``: of the held file. A mount of a name that a local user has removed shows no holder."""
         replaced = (one for one in self._mounted.values() if one.is_replaced)
         return any(one.holder == holder or (inode is not None and one.inode == inode) for one in replaced)
+
+
+def _own_entry(rows: list[Row], stamp: Stamp, inode: int) -> Entry | None:
+    """The entry of an old file, among rows that are oldest first. `tar` changes its inode, and `touch` its stamp."""
+    entries = [row.entry() for row in rows]
+    by_inode = [one for one, row in zip(entries, rows, strict=True) if signed_inode(row.signature) == inode]
+    by_stamp = [one for one in (*entries, *by_inode) if (one.size, one.mtime_ns) == stamp]
+    return next(reversed(by_stamp or by_inode), None)
 
 
 class _Held(NamedTuple):
@@ -356,12 +339,6 @@ def _held(system: System, holder: bytes) -> _Held | None:
                 return _Held(b"/".join(names), status, is_open or len(children) > 1)
 
 
-def _is_referenced(references: References, holder: bytes, held: _Held) -> bool:
-    """Whether a mount that no table shows may still write to a file in the quarantine. Raises OSError."""
-    one = candidate(TreePath(b"/".join((ASIDE, holder, held.path))), held.status)
-    return references.is_pinned(one.place, held.status) or not list(references.unreferenced([one]))
-
-
 def _is_written(held: _Held | None, holder: re.Match[bytes]) -> bool:
     return held is not None and (held.status.st_size, held.status.st_mtime_ns) != (int(holder[1]), int(holder[2]))
 
@@ -370,22 +347,24 @@ def _holder_name(stamp: Stamp, digest: bytes = b"") -> bytes:
     return b"mounted-%b-%d-%d%b" % (secrets.token_hex(4).encode(), *stamp, digest and b"-" + digest)
 
 
+def _digest(system: System, child: bytes, directory: int) -> bytes:
+    """The hash of a file's content, in hexadecimal; empty if it can't be read, or changes meanwhile."""
+    with contextlib.suppress(OSError, Unsettled):
+        return blake3(hash_file(child, directory, system.xattrs, wait=False).chunks).hexdigest(16).encode()
+    return b""
+
+
 def _held_digest(system: System, holder: bytes, held: _Held) -> bytes:
-    """The `content_digest` of a file in the quarantine. Raises OSError."""
+    """The `_digest` of a file in the quarantine. Raises OSError."""
     path = TreePath(b"/".join((ASIDE, holder, held.path)))
     with opened(system.open(parent(path), DIRECTORY)) as fd:
-        return content_digest(name(path), fd, system.xattrs)
+        return _digest(system, name(path), fd)
 
 
-def _prefix(system: System) -> bytes:
-    """What the paths in a file system's quarantine leave out. An annex has whole ones, since its top may be renamed."""
-    return system.top + b"/" if system.nested and not isinstance(system, Annex) else b""
-
-
-def _written_notice(system: System, holder: bytes, held: _Held) -> Notice:
-    place = display_path(system.path_of(b"/".join((ASIDE, holder, held.path))))
+def _written_notice(top: bytes, holder: bytes, held: _Held) -> Notice:
+    place = display_path(top + b"/".join((ASIDE, holder, held.path)))
     text = f"replaced here, but the old file was written to through a mount; merge and remove {place}"
-    return Notice(TreePath(_prefix(system) + held.path), text, True)
+    return Notice(TreePath(top + held.path), text, True)
 
 
 def _inode(status: os.stat_result | None) -> tuple[int, int] | None:

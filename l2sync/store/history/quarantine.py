@@ -24,7 +24,6 @@ from l2sync.store.fs.openat import (
 from l2sync.store.fs.transit import OtherProject, Transit, is_transit, join_project, remove_own, remove_transit
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.root.root_guard import pausing
-from l2sync.store.staging.annexes import annexes_of
 from l2sync.store.staging.aside import bring_aside, carry, make_directories, new_place, open_directory
 from l2sync.store.staging.swap import put_back
 
@@ -123,15 +122,14 @@ def _copy_unused(child: bytes, directory: int, place: int) -> None:
 
 
 def clear_transit(
-    beneath: Beneath, path: TreePath, directory: int, dispose: Callable[[bytes, int], bool] | None = None
+    system: System, child: bytes, directory: int, dispose: Callable[[bytes, int], bool] | None = None
 ) -> None:
-    """Remove a child of an open directory if it is a transit directory, or adopt an annex. The time is kept.
+    """Remove a child of an open directory if it is a transit directory. The directory keeps its time.
 
     What came out of the tree is offered to ``dispose``, and else goes to the quarantine. Raises OSError.
     """
-    system, child = beneath.system(path), last_name(path)
     with opened(open_beneath(directory, child, DIRECTORY)) as transit:
-        if annexes_of(beneath).adopt(path, transit) or not is_transit(child, os.fstat(transit)):
+        if not is_transit(child, os.fstat(transit)):
             return
         # First, since it fails in a read-only snapshot: each scan would copy what is in it again.
         set_time(transit, 0)

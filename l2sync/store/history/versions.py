@@ -17,7 +17,7 @@ import re
 import sqlite3
 import stat
 import time
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
@@ -45,38 +45,32 @@ from l2sync.store.fs.fsync import sync_directories
 from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.marks import holds_stray
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, Swapped, rename_beneath
-from l2sync.store.fs.stat import (
-    kind_of,
-    signature,
-    signed_inode,
-    signed_mtime,
-    signed_owner,
-    signed_size,
-    without_ctime,
-)
+from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath
+from l2sync.store.fs.stat import kind_of, signature, signed_mtime, signed_owner, signed_size, without_ctime
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
-from l2sync.store.index.former_rows import FormerRows
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
-from l2sync.store.staging.old_file_watches import watches_of
-from l2sync.store.staging.references import Candidate, References, relink_lock
-from l2sync.store.staging.retired_files import exempting, retire, retire_or_remove, retiring_into
-from l2sync.store.staging.retired_names import NO_CONTENT, Stamp, candidate, outdated_stamp, stamp_of
-from l2sync.store.staging.stuck_files import StuckFiles, stuck_files
-from l2sync.store.staging.sweep import MountSnapshot, sweep
+from l2sync.store.staging.retired_files import (
+    IsIntact,
+    Mounted,
+    MountSnapshot,
+    Stamp,
+    is_mounted,
+    outdated_stamp,
+    retire,
+    retiring_into,
+    stamp_of,
+    sweep,
+)
 
-from .ancestor_records import RecordBuilder, RecordWriter, has_record, record_name, record_sizes, remove_records
+from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions
-from .former_content import FormerContent
 from .kept import AREA, Kept
 from .kept_content import KeptContent
 from .opened_directories import former_access
-from .origins import Origins
 from .retention import Retention
-from .settled_time import SettledTime
 
 _RECORD_AREA = TreePath(RECORD_AREA)
 _ID = re.compile(rb"(\d{8}-\d{6})\.(\d{9})-[A-Za-z0-9._-]{1,64}")
@@ -91,7 +85,7 @@ _COPY = b"kept"
 """Name of an unfinished copy in the staging area."""
 _KEPT = (Kind.FILE, Kind.LINK)
 _SETTLED = "versions_settled"
-"""The index's key of a time (ns since 1970). Files that were kept before it are final, unless a probe names them."""
+"""The index's key of a time (ns since 1970). Files that were kept before it need no more search for mounts."""
 _TRACKED = "versions_tracked"
 """The key of the time at which a commit first found no `_SETTLED`. Older files may have been touched long ago."""
 
@@ -105,8 +99,6 @@ class Versions:
 
     def __init__(self, index: Index, keep_ns: int, most: int, deleted_ns: int = 0) -> None:
         self._index = index
-        self.former = FormerRows(index)
-        """Of the files that are kept or retired, and not yet settled."""
         self.records = RecordWriter()
         self.keep_ns = keep_ns
         self.deleted_ns = deleted_ns
@@ -116,7 +108,6 @@ class Versions:
         self.evictions = Evictions(index)
         self._known: Retention | None = None
         self._is_counted = False
-        self._settled_time = SettledTime()
         self._was_settled = bool(index.meta(_SETTLED))
         self._time_key = _SETTLED if self._was_settled else _TRACKED
         saved = index.meta(self._time_key) or ""
@@ -125,35 +116,11 @@ class Versions:
         """The kept files that a bind mount may still write to, by place."""
         self._first_stamps: dict[TreePath, Stamp] = {}
         """Of those that were touched, mounted or open: the stamps with which they left the tree."""
-        self._inodes: dict[TreePath, int] = {}
-        """Of the unsettled files: the inodes by which their rows are found."""
-        self.exempt_places: set[TreePath] = set()
-        """Of the unsettled files: those that were settled before the index was lost, and those of earlier releases,
-        which have no record. They need no verification."""
-        self._new_origins: dict[TreePath, bytes] = {}
 
-    def trim_rows(self, is_needed: Callable[[TreePath, Row], bool], pinned: Container[bytes]) -> None:
-        """Drop the former rows that aren't needed, if many have piled up. ``pinned``: as for `unsettled_paths`."""
-        if not self.former.has_piled_up:
-            return
-        doubtful = self._unsettled.keys() - self.exempt_places - self.former.origins.keys()
-        is_complete = self._is_counted and all(place in pinned for place in doubtful)
-        time_ns = self._settled_time.newest_ns + 1 if is_complete else self.former.trimmed_ns
-        self.former.trim(is_needed, self._unsettled, time_ns)
-
-    def before_keeping(self, beneath: Beneath, kept_ns: int) -> None:
-        """A version with this time must not count as settled, although the clock may have been set back."""
-        self.former.lower_trimmed(kept_ns)
-        self._settled_time.before_keeping(beneath.home, kept_ns)
-
-    def has_unsettled(self, references: References) -> bool:
-        """Whether a bind mount may still write to a kept file that no probe names. Raises OSError."""
-        return not self._unsettled.keys() <= references.pinned_places
-
-    def unsettled_paths(self, stuck: StuckFiles, pinned: Container[bytes]) -> set[bytes]:
-        """The paths of the kept files that need their former rows. ``pinned``: the places of those that have notes."""
-        places = (place for place in self._unsettled if place not in pinned and not stuck.is_for_good(place))
-        return {parent(place)[len(AREA) + 1 :] for place in places}
+    @property
+    def has_unsettled(self) -> bool:
+        """Whether a bind mount may still write to a kept file."""
+        return bool(self._unsettled)
 
     @property
     def brief(self) -> bool:
@@ -180,19 +147,12 @@ class Versions:
             self._save_time(self._time_key)
         with Directories(beneath) as directories:
             builder = RecordBuilder(beneath, self._index, former_access(self._index, targets))
-            try:
-                yield Keeping(self, beneath, directories, builder)
-            finally:
-                origins, self._new_origins = self._new_origins, {}
-                self.former.add_origins(origins)
+            yield Keeping(self, beneath, directories, builder)
 
-    def note(self, kept: Kept, signed: bytes = b"", is_copy: bool = False) -> None:
-        """Add a version that was kept. ``signed``: the signature with which a regular file left the tree."""
+    def note(self, kept: Kept) -> None:
+        """Add a version that was kept."""
         if kept.kind is Kind.FILE:
-            self._new_origins[place := kept.place] = signed
-            self._settled_time.note_kept(kept.kept_ns)
-            if not is_copy:
-                self._unsettled[place], self._inodes[place] = (kept.size, kept.mtime_ns), signed_inode(signed)
+            self._unsettled[kept.place] = kept.size, kept.mtime_ns
         if self._known is not None:
             self._known.add(kept)
 
@@ -202,156 +162,57 @@ class Versions:
 
     def _retention(self, beneath: Beneath) -> Retention:
         if self._known is None:
-            probed, references = None, References(beneath.home)
-            if not self._is_counted:
-                with contextlib.suppress(OSError):  # before the count: a crash may have left a version in its probe
-                    probed = references.places
             self._known = Retention(_count(beneath))
-            if probed is not None:
-                since, found = self._settled_ns or time.time_ns(), dict[TreePath, Stamp]()
-                since = min(since, self._settled_time.get(beneath.home) or since)  # the index may be an older one
-                origins = Origins(beneath, self.former, references)
-                for one in (one for one in self._known if one.kind is Kind.FILE):
-                    self._settled_time.note_kept(one.kept_ns)
-                    is_recent = one.kept_ns >= since or (not self._was_settled and origins.has_unclaimed_row(one.path))
-                    if is_recent or one.place in probed or one.place in self.former.origins:
-                        inode, found[one.place] = origins.of(one)
-                        if inode:
-                            self._inodes.setdefault(one.place, inode)
-                    elif not self._was_settled:
-                        found[one.place] = one.size, one.mtime_ns
-                earlier = (one for one in self._known if one.place in found and one.place not in self._unsettled)
-                self.exempt_places = {one.place for one in earlier if self._is_exempt(beneath, one, probed)}
+            if not self._is_counted:
+                since = self._settled_ns or time.time_ns()
+                found = {
+                    one.place: _former_stamp(beneath, one) if one.kept_ns >= since else (one.size, one.mtime_ns)
+                    for one in self._known
+                    if one.kind is Kind.FILE and (one.kept_ns >= since or not self._was_settled)
+                }
                 self._unsettled, self._is_counted = found | self._unsettled, True
         return self._known
 
-    def _is_exempt(self, beneath: Beneath, kept: Kept, probed: Container[bytes]) -> bool:
-        if kept.place in self.former.origins:
-            return False
-        settled_ns = self._settled_time.get(beneath.home)
-        if kept.kept_ns < max(settled_ns, self.former.trimmed_ns) and kept.place not in probed:
-            return True
-        is_index_lost = bool(settled_ns) and not self._was_settled  # a power failure may have cost the record, too
-        return not is_index_lost and not has_record(beneath, kept.place)
-
-    def settle(self, beneath: Beneath, mounts: MountSnapshot, content: FormerContent) -> dict[int, TreePath]:
+    def settle(self, beneath: Beneath, mounts: MountSnapshot, is_intact: IsIntact) -> dict[int, TreePath]:
         """Retire the kept files that were written to. Returns their paths, by inode. Never raises OSError."""
         if not self._is_counted:
-            self.recount()
             self._retention(beneath)
-        written, final = dict[int, TreePath](), list[Candidate]()
-        references, watches = mounts.references(beneath.home), watches_of(beneath)
-        with contextlib.suppress(OSError):
-            had_any = self.has_unsettled(references)
-            for place in [place for place in self._unsettled if place not in references.postponed]:
-                try:
-                    if (status := self._check(beneath, place, mounts, content, written)) is not None:
-                        final.append(candidate(place, status))
-                except OSError as error:
-                    references.note_failure(place, error)
-            for (place, status, _), fd in references.unreferenced(final):
-                is_known = references.was_pinned(place) or watches.is_unbroken(status)  # `_check` reads the released
-                try:
-                    if is_known or self._is_intact(beneath, place, fd, content, written):
-                        watches.remove(status)
-                        del self._unsettled[place]
-                except OSError as error:
-                    references.note_failure(place, error)
-            is_settled = self._is_counted and not self.has_unsettled(references)
-            if is_settled and (self._settled_time.note_settled(beneath.home) or had_any):
-                self._save_time(_SETTLED)  # also after the agent's own copy: it must pass that before its row goes
-        stuck_files(beneath.home).keep_only(AREA, self._unsettled)
+        written, had_any = dict[int, TreePath](), bool(self._unsettled)
+        for place, stamp in list(self._unsettled.items()):
+            with contextlib.suppress(OSError):
+                with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
+                    is_final = mounts.is_final(place, fd, stamp)
+                    if not is_final or place in self._first_stamps:
+                        first, status = self._first_stamps.setdefault(place, stamp), os.lstat(name(place), dir_fd=fd)
+                        if (has_stamp := stamp_of(status) == stamp) and not is_final:
+                            continue
+                        intact = is_intact(path := TreePath(parent(place)[len(AREA) + 1 :]), name(place), fd, first)
+                        if not (has_stamp if intact is None else intact):
+                            written[status.st_ino] = path
+                            self._unsettled[place] = outdated_stamp(stamp) if has_stamp else stamp
+                            self._remove(beneath, place, Kind.FILE)
+                            self.recount()
+                            continue
+                        self._unsettled[place] = stamp_of(status)
+                        if not mounts.is_final(place, fd, stamp_of(status)):
+                            continue
+                del self._unsettled[place]
         self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
-        self._inodes = {place: one for place, one in self._inodes.items() if place in self._unsettled}
-        self.exempt_places &= self._unsettled.keys()
+        if had_any and not self._unsettled:
+            self._save_time(_SETTLED)
         return written
-
-    def _is_copy(self, place: TreePath, status: os.stat_result) -> bool:
-        """Whether an unsettled file has another inode now, as after `tar x`. That may be any old file's number."""
-        return self._inodes.get(place, status.st_ino) != status.st_ino
-
-    def _follow_copy(self, place: TreePath, status: os.stat_result, content: FormerContent) -> None:
-        """If an unsettled file is a copy, give it its original's entry to be compared with. Raises OSError."""
-        if self._is_copy(place, status):
-            path, stamp = TreePath(parent(place)[len(AREA) + 1 :]), self._first_stamps.get(place)
-            if content.add_copy(path, self._inodes[place], stamp or self._unsettled[place], status):
-                self.former.add_origins({place: signature(status)})
-                self._unsettled[place] = stamp_of(status)
-                self._first_stamps.pop(place, None)
-            self._inodes[place] = status.st_ino
-
-    def _follow_copies(self, beneath: Beneath) -> None:
-        """Copies come in crowds, and so share the lookup tables. Raises OSError."""
-        content = FormerContent(beneath, MountSnapshot(), self.former)
-        for place in self._unsettled:
-            with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
-                self._follow_copy(place, os.lstat(name(place), dir_fd=fd), content)
-
-    def _check(
-        self,
-        beneath: Beneath,
-        place: TreePath,
-        mounts: MountSnapshot,
-        content: FormerContent,
-        written: dict[int, TreePath],
-    ) -> os.stat_result | None:
-        """Retire an unsettled file if it was written to. Returns its status if it is final. Raises OSError."""
-        references = mounts.references(beneath.home)
-        with contextlib.suppress(FileNotFoundError), opened(beneath.open(parent(place), DIRECTORY)) as fd:
-            self._follow_copy(place, status := os.lstat(name(place), dir_fd=fd), content)
-            stamp, is_pinned = self._unsettled[place], references.is_pinned(place, status)
-            if is_pinned and stamp_of(status) == stamp:
-                return None
-            is_final = not is_pinned and mounts.is_final(place, fd, stamp)
-            if is_final and place not in self._first_stamps and not references.was_pinned(place):
-                return status
-            if is_final and watches_of(beneath).is_unbroken(status):
-                return status
-            self._first_stamps.setdefault(place, stamp)
-            if stamp_of(status := os.lstat(name(place), dir_fd=fd)) == stamp and not is_final:
-                return None
-            if not self._is_intact(beneath, place, fd, content, written):
-                return None
-            self._unsettled[place] = stamp_of(status)
-            return status if not is_pinned and mounts.is_final(place, fd, stamp_of(status)) else None
-        del self._unsettled[place]
-        return None
-
-    def _is_intact(
-        self, beneath: Beneath, place: TreePath, directory: int, content: FormerContent, written: dict[int, TreePath]
-    ) -> bool:
-        """Compare an unsettled file with what was kept, and retire it if it differs. Raises OSError."""
-        stamp, status = self._unsettled[place], os.lstat(name(place), dir_fd=directory)
-        path, has_stamp = TreePath(parent(place)[len(AREA) + 1 :]), stamp_of(status) == stamp
-        intact = content.is_intact(beneath.home, path, name(place), directory, self._first_stamps.get(place, stamp))
-        if intact is None and has_stamp:
-            content.keep_unverified(beneath.home, place, directory, self.exempt_places)
-            return True
-        if intact:
-            return True
-        written[status.st_ino] = path
-        self._unsettled[place] = outdated_stamp(stamp) if has_stamp else stamp
-        self._remove(beneath, place, Kind.FILE, NO_CONTENT)
-        self.recount()
-        return False
 
     def _save_time(self, key: str) -> None:
         self._settled_ns, self._time_key = time.time_ns(), key
         with contextlib.suppress(sqlite3.OperationalError):  # a full disk; the next start then checks more files
             self._index.set_meta(key, str(self._settled_ns))
 
-    def _remove(self, beneath: Beneath, place: TreePath, kind: Kind, digest: bytes = b"") -> None:
+    def _remove(self, beneath: Beneath, place: TreePath, kind: Kind) -> None:
         with contextlib.suppress(OSError), Directories(beneath) as directories:
             directory = directories.get(parent(place))
             if place in self._unsettled:
-                try:
-                    if not digest and self._is_copy(place, os.lstat(name(place), dir_fd=directory)):
-                        self._follow_copies(beneath)
-                    with retiring_into(beneath), exempting(place in self.exempt_places):
-                        retire(name(place), directory, self._unsettled[place], digest=digest)
-                except OSError:
-                    self.recount()
-                    raise
+                with retiring_into(beneath):
+                    retire(name(place), directory, self._unsettled[place])
                 del self._unsettled[place]
             else:
                 (os.rmdir if kind is Kind.DIR else os.unlink)(name(place), dir_fd=directory)
@@ -504,40 +365,38 @@ class Keeping:
             return False
         place = self._directory(TreePath(AREA + b"/" + path))
         now, record = time.time_ns(), self._builder.of_file(path, status, row)
-        self._versions.before_keeping(self._beneath, now)
         while True:
             kept = Kept(path, _id(now, author), kind, status.st_size, status.st_mtime_ns, now, cost + len(record))
             try:
                 with self._recorded(kept, record):
-                    is_copy = self._carry(child, directory, kept, place)
+                    self._carry(child, directory, kept, place)
                 break
             except FileExistsError:
                 now += 1
         self._touched.add(TreePath(AREA + b"/" + path))
-        self._versions.note(kept, signature(status), is_copy)
+        self._versions.note(kept)
         return True
 
-    def _carry(self, child: bytes, directory: int, kept: Kept, place: int) -> bool:
-        """Move a file to the versions. Returns True if that took a copy. Raises OSError, FileExistsError."""
+    def _carry(self, child: bytes, directory: int, kept: Kept, place: int) -> None:
+        """Move a file to the versions, or copy it from another rename domain. Raises OSError, FileExistsError."""
         brief = self._versions.brief
         try:
             rename_beneath(child, directory, kept.id, place, RENAME_NOREPLACE)
-            return False
+            return
         except CrossDevice:
             if brief and self._beneath.system(kept.path).nested:
                 raise  # a copy from another file system shares no blocks, and would delay the deletion
-        if stamp_of(os.lstat(child, dir_fd=directory)) != (kept.size, kept.mtime_ns):
-            raise Swapped(os.fsdecode(kept.path))
+        if is_mounted(child, directory) or stamp_of(os.lstat(child, dir_fd=directory)) != (kept.size, kept.mtime_ns):
+            raise Mounted
         with opened(self._beneath.home.open(STAGING, DIRECTORY)) as area:
             status = (copy := Copy(_COPY, area, durable=not brief, lossy=True)).make(child, directory)
             rename_beneath(_COPY, area, kept.id, place, RENAME_NOREPLACE)
         try:  # a file that no rename could take out of the tree may have been opened during the copy
             check_unused(child, directory, status)
-            copy.remove_original(child, directory, retire_or_remove)
+            copy.remove_original(child, directory)
         except OSError:
             os.unlink(kept.id, dir_fd=place)
             raise
-        return True
 
     def record_of(self, directory: TreePath, signed: bytes) -> bytes:
         """The record of a file in this directory with this signature and no access control list. Raises OSError."""
@@ -555,7 +414,6 @@ class Keeping:
         All have this record, for which `has_record` holds. Raises OSError.
         """
         place, now = TreePath(AREA + b"/" + directory if directory else AREA), time.time_ns()
-        self._versions.before_keeping(self._beneath, now)
         source, max_blocks = self._versions.records.shared[record], (self._versions.most - _EACH) // 512
         areas = self._directory(place), self._directory(_RECORD_AREA), source, min(max_blocks, ANY_BLOCKS)
         ids = {author: _id(now, author) for author in {author for _, author, _ in files}}
@@ -571,8 +429,7 @@ class Keeping:
         for (path, _, signed), (version, child), count in zip(plan.files, plan.names, blocks, strict=True):
             if count is not None:
                 size, mtime_ns, cost = signed_size(signed), signed_mtime(signed) or 0, count * 512 + _EACH
-                kept = Kept(path, version, Kind.FILE, size, mtime_ns, plan.now, cost + len(plan.record))
-                self._versions.note(kept, signed)
+                self._versions.note(Kept(path, version, Kind.FILE, size, mtime_ns, plan.now, cost + len(plan.record)))
                 self._versions.records.shared[plan.record] = child
                 self._touched.add(TreePath(AREA + b"/" + path))
 
@@ -636,8 +493,7 @@ def kept_versions(
     while waiting:
         place = waiting.pop()
         try:
-            with relink_lock(beneath.home):
-                children = list(_children(beneath, place))
+            children = list(_children(beneath, place))
             if not children and directories and (named := _named(parent(place), name(place))) is not None:
                 yield Kept(named[0], name(place), Kind.DIR, 0, 0, named[1], _EACH)
             for child, status in children:
@@ -737,6 +593,15 @@ def _id_template(seconds: int, author: str) -> bytes:
 
 def _cost(status: os.stat_result) -> int:
     return status.st_blocks * 512 + _EACH
+
+
+def _former_stamp(beneath: Beneath, kept: Kept) -> Stamp:
+    """The stamp of a file that was kept before the agent started; one that it lacks if it was written to since."""
+    if kept.mtime_ns > kept.kept_ns:
+        with contextlib.suppress(OSError), opened(beneath.open(kept.place, os.O_PATH)) as fd:
+            if kept.mtime_ns <= os.fstat(fd).st_ctime_ns:  # else it came with a time in the future
+                return kept.size, kept.kept_ns
+    return kept.size, kept.mtime_ns
 
 
 def _prune(place: TreePath, directories: Directories) -> None:

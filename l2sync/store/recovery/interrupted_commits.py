@@ -32,7 +32,6 @@ class InterruptedCommits:
 
         Returns the labels of the batches whose staged files must be left alone.
         """
-        self._versions.former.add_journaled()
         self._index.journal.keep()
         touched = return_displaced(self._index, beneath)
         give_back(self._index, beneath, self._versions)

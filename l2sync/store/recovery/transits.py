@@ -7,7 +7,7 @@ import os
 from collections.abc import Mapping
 from functools import partial
 
-from l2sync.modtree import Entry, Kind, TreePath, child_path, parent
+from l2sync.modtree import Entry, Kind, TreePath, parent
 from l2sync.store.fs.holdings import holds
 from l2sync.store.fs.in_use import check_all_unused
 from l2sync.store.fs.marks import holds_stray
@@ -19,8 +19,7 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.history.quarantine import clear_transit
 from l2sync.store.history.versions import Keeping, Versions
 from l2sync.store.index.index import Index
-from l2sync.store.staging.retired_files import retire
-from l2sync.store.staging.retired_names import stamp_of
+from l2sync.store.staging.retired_files import retire, stamp_of
 
 
 def clear_transits(index: Index, beneath: Beneath, versions: Versions) -> set[TreePath]:
@@ -38,8 +37,8 @@ def clear_transits(index: Index, beneath: Beneath, versions: Versions) -> set[Tr
                 for child in map(os.fsencode, os.listdir(rewound(directory))):
                     if child.startswith(PREFIX):
                         found.add(path)
-                        dispose = partial(_dispose, index, beneath.system(path), replaced, keeping)
-                        clear_transit(beneath, child_path(path, child), directory, dispose)
+                        system = beneath.system(path)
+                        clear_transit(system, child, directory, partial(_dispose, index, system, replaced, keeping))
         if keeping is not None:
             keeping.sync()
     return found

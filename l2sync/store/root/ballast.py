@@ -1,6 +1,6 @@
 """The ballast file `.l2sync/ballast`, which is removed when other programs have filled the file system (decision 141).
 
-Even a deletion needs a few blocks: for its staging directory, the marker, its probe and perhaps the index.
+Even a deletion needs a few blocks: for its staging directory, the marker and perhaps the index.
 """
 
 from __future__ import annotations

@@ -1,27 +1,26 @@
 """Takes back a private directory that a command over the whole tree, such as `chown -R`, has given away (decision 49).
 
-Other users may still have descriptors of all that was in it. So no content is written to a file that was there.
+Other users may still have descriptors of all that was in it. So nothing new is written to a file that was there.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-import stat
 
 from l2sync.modtree import PRIVATE
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import seize
-from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, open_beneath, rename_beneath, stat_beneath
+from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, open_beneath, rename_beneath
 from l2sync.store.fs.tree_root import System
 from l2sync.store.fs.xattrs import remove_default_acl
-from l2sync.store.private_area import AREAS, COPIES, RETIRED
+from l2sync.store.private_area import AREAS, COPIES
 
 from .marker import MARK, replace_file
 
-_FILES = b"id", b"written", b"former", b"settled"
-_DEEP = b"versions", COPIES, RETIRED
+_FILES = b"id", b"written", b"former"
+_DEEP = b"versions", COPIES
 """The areas whose directories are used again. The others get a new one each time."""
 _MAX_BYTES = 4096
 _UNFINISHED = 0o740
@@ -53,18 +52,6 @@ def reclaim(system: System, mark: bytes, is_new: bool) -> bool:
     except OSError:
         return False
     return True
-
-
-def seize_areas(top: int, mode: int) -> None:
-    """Make an open directory with areas the agent's alone again, and give it this mode. Raises OSError."""
-    seize(top, _UNFINISHED)
-    remove_default_acl(top)
-    for child in AREAS:
-        with contextlib.suppress(FileNotFoundError):
-            if not stat.S_ISDIR(stat_beneath(top, child).st_mode):
-                rename_beneath(child, top, b"found-" + os.urandom(8).hex().encode(), top, RENAME_NOREPLACE)
-        _close_below(child, top)
-    seize(top, mode)
 
 
 def _distrust(top: int) -> None:

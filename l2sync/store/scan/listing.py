@@ -33,13 +33,10 @@ from l2sync.store.fs.transit import PREFIX, is_transit
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.root.marker import moved_private
-from l2sync.store.staging.annexes import NAME as ANNEX
-from l2sync.store.staging.annexes import annexes_of
 
 from .conclusions import Conclusions
 
 _RESERVED = f"it is not synced: file systems that ignore case treat its name as {PRIVATE.decode()}"
-_LOST_ANNEX = "it is not synced: the agent keeps old files under such names; remove it"
 _SHADOWED = "a conflict copy in .l2sync/conflicts has this name: rename or remove the file in the tree"
 
 Names: TypeAlias = Iterator[tuple[bytes, bool]]
@@ -58,22 +55,12 @@ class Listing:
         self._conclusions = conclusions
         self._private = {system.private_inode for system in beneath.systems}
         self._moved = _moved(beneath)
-        self._annexes, self._renamed = annexes_of(beneath), dict[TreePath, bool]()
 
     def leaves_out(self, path: TreePath) -> bool:
         """Whether the path is in a private directory, or below an ignored one."""
         if self._beneath.leads_to_private(path) or any(covers(place, path) for place in self._moved):
             return True
-        if self._ignore.any_above(path) or (path.find(PREFIX) >= 0 and self._in_transit(path)):
-            return True
-        return not self._annexes.is_empty and any(map(self._is_renamed_private, ancestors(path)))
-
-    def _is_renamed_private(self, path: TreePath) -> bool:
-        if path not in self._renamed:
-            self._renamed[path] = False
-            with contextlib.suppress(OSError), opened(self._beneath.open(path, os.O_PATH | os.O_NOFOLLOW)) as fd:
-                self._renamed[path] = self.is_private(path, os.fstat(fd))
-        return self._renamed[path]
+        return self._ignore.any_above(path) or (path.find(PREFIX) >= 0 and self._in_transit(path))
 
     def _in_transit(self, path: TreePath) -> bool:
         """Whether the path is a transit directory, or in one."""
@@ -81,21 +68,13 @@ class Listing:
             child = split_path(place)[1] if place else b""
             if child.startswith(PREFIX):
                 with contextlib.suppress(OSError), opened(self._beneath.open(place, os.O_PATH | os.O_NOFOLLOW)) as fd:
-                    if self._is_transit(child, os.fstat(fd)):
+                    if is_transit(child, os.fstat(fd)):
                         self._conclusions.found.transits.add(place)
                         return True
-                if ANNEX.fullmatch(child):
-                    return True
         return False
 
-    def _is_transit(self, child: bytes, status: os.stat_result) -> bool:
-        return is_transit(child, status) or self._annexes.has(child, status)
-
-    def is_private(self, path: TreePath, status: os.stat_result) -> bool:
-        """Whether this is the agent's private directory or an annex, whatever its name. An annex is noted as found."""
-        if status.st_mode & stat.S_ISVTX and self._annexes.has(split_path(path)[1] if path else b"", status):
-            self._conclusions.found.transits.add(path)
-            return True
+    def is_private(self, status: os.stat_result) -> bool:
+        """Whether this is the agent's private directory, whatever its name."""
         return status.st_ino in self._private and self._beneath.is_private(status)
 
     def open(self, path: TreePath, seen: Owned) -> int:
@@ -105,7 +84,7 @@ class Listing:
         """
         fd = self._beneath.open(path, DIRECTORY)
         status = os.fstat(fd)
-        if owned(status) != seen or self.is_private(path, status):
+        if owned(status) != seen or self.is_private(status):
             os.close(fd)
             raise Swapped(os.fsdecode(path))
         return fd
@@ -154,15 +133,12 @@ class Listing:
             child = TreePath(prefix + name)
             try:
                 # Before the ignore rules: a user's file may wait in it.
-                if directory and name.startswith(PREFIX) and self._is_transit(name, _lstat(name, fd)):
+                if directory and name.startswith(PREFIX) and is_transit(name, _lstat(name, fd)):
                     self._conclusions.found.transits.add(child)
                     self._conclusions.skip(child)
                     continue
                 if self._ignore(child, directory):
                     continue  # it counts as absent: what the index has there may be of a kind that is not ignored
-                if directory and ANNEX.fullmatch(name):
-                    self._conclusions.leave_out(child, _LOST_ANNEX)
-                    continue
                 if is_too_long(child):
                     self._conclusions.leave_out(child, TOO_LONG)
                     continue
@@ -175,7 +151,7 @@ class Listing:
                 top = None if self._beneath.plain else self._beneath.top_status(child)
                 status = top or _lstat(name, self.holder(child, fd) if has_copy_name(name) else fd)
                 replaced = stat.S_ISDIR(status.st_mode) != directory  # since its name was read
-                if self.is_private(child, status) or (replaced and self._ignore(child, not directory)):
+                if self.is_private(status) or (replaced and self._ignore(child, not directory)):
                     self._conclusions.skip(child)
                     continue
             except OSError as error:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from itertools import chain
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import Entry, Kind, Observation, TreePath, VersionVector, ancestors, link_targets
+from l2sync.modtree import Entry, Kind, Observation, TreePath, VersionVector, ancestors, link_targets, name
 from l2sync.modtree.codec import is_made_of, packed_attributes
 from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
@@ -400,7 +400,7 @@ class ScanSession:
             fresh = [seen for seen in fresh if self.seen.get(seen.path) != found.signatures[seen.path]]
         for path in found.transits:
             with contextlib.suppress(OSError), Directories(beneath) as directories:
-                clear_transit(beneath, path, directories.holder(path))
+                clear_transit(beneath.system(path), name(path), directories.holder(path))
         place_copies(beneath, found.signatures)
         if files := packed_files(found):
             sync_tree(beneath, chain(files, (seen.path for seen in fresh)))

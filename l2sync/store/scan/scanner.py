@@ -214,7 +214,7 @@ class Scanner:
             if (status := directories.stat(path)) is None:
                 self._vanished(path, directories)
                 return
-            if self._listing.is_private(path, status):
+            if self._listing.is_private(status):
                 self._conclusions.skip(path)
                 return
             if path != ROOT:

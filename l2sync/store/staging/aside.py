@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from contextlib import AbstractContextManager
 from datetime import UTC, datetime
-from functools import partial
 
 from l2sync.modtree import PRIVATE, TreePath, ancestors, parent
 from l2sync.modtree import name as last_name
@@ -15,7 +14,7 @@ from l2sync.store.fs.in_use import check_all_unused
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
 from l2sync.store.fs.tree_root import System
 
-from .retired_files import retire_or_remove
+from .retired_files import Mounted, is_mounted
 from .swap import PARTIAL
 
 ASIDE = PRIVATE + b"/aside"
@@ -26,12 +25,14 @@ def carry(child: bytes, directory: int, wanted: bytes, place: int) -> None:
     try:
         rename_beneath(child, directory, wanted, place, RENAME_NOREPLACE)
     except CrossDevice:
+        if is_mounted(child, directory):
+            raise Mounted from None
         check_all_unused(child, directory)
         copy = Copy(PARTIAL, place)
         copy.make(child, directory)
         rename_beneath(PARTIAL, place, wanted, place, RENAME_NOREPLACE)
         sync_file_system(place)
-        copy.remove_original(child, directory, partial(retire_or_remove, is_indexed=False))
+        copy.remove_original(child, directory)
 
 
 def bring_aside(system: System, directory: int, child: bytes, wanted: bytes) -> None:

@@ -9,12 +9,10 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Callable
-from functools import partial
 
 from l2sync.store.fs.descriptor import close_in_background
 
-from .retired_files import retire
-from .retired_names import stamp_of
+from .retired_files import is_final, retire, stamp_of
 
 LARGE = 16 << 20
 """From this size on (bytes), freeing a file takes longer than putting one in its place."""
@@ -41,10 +39,9 @@ class DeferredFree:
     def remove(self, child: bytes, directory: int, status: os.stat_result) -> None:
         """Remove a file or link from an open directory. ``status``: what stat shows of it. Raises OSError."""
         # Only a large file's space is worth a reading of the mount tables of its own.
-        is_large = status.st_size >= LARGE and status.st_nlink == 1
-        retire(child, directory, stamp_of(status), partial(self._free, status) if is_large else None)
-
-    def _free(self, status: os.stat_result, child: bytes, directory: int) -> None:
+        if status.st_size < LARGE or status.st_nlink > 1 or not is_final(child, directory, stamp_of(status)):
+            retire(child, directory, stamp_of(status))
+            return
         if self._recycle(child, directory, status):
             return
         if len(self._held) < MOST:

@@ -33,7 +33,6 @@ from l2sync.store.staging.aside import bring_aside
 
 from .io_threads import IoThreads
 from .pending_io import NewFile, PendingIo
-from .retired_files import retiring_into
 from .swap import STRAY
 
 FILE_OVERHEAD = 8192
@@ -368,13 +367,12 @@ class StagedBatch:
         self.io.wait()
         while self._open:
             os.close(self._open.popitem()[1])
-        with retiring_into(self.beneath):  # a stray of another project is copied aside
-            self.has_strays = not _clear(self.fd, self.label, self.beneath.home, keep)
-            os.close(self.fd)
-            systems = {system.top: system for system in self.beneath.systems}
-            for top, fd in (*self._left, *((top, fd) for top, (_, fd) in self._nested.items())):
-                _clear(fd, self.label, systems.get(top), False)  # only files on the root's file system can be kept
-                os.close(fd)
+        self.has_strays = not _clear(self.fd, self.label, self.beneath.home, keep)
+        os.close(self.fd)
+        systems = {system.top: system for system in self.beneath.systems}
+        for top, fd in (*self._left, *((top, fd) for top, (_, fd) in self._nested.items())):
+            _clear(fd, self.label, systems.get(top), False)  # only files on the root's file system can be kept
+            os.close(fd)
 
     def absorb_error(self, error: OSError, file: StagedFile) -> None:
         """Give up the file that met an error. If the disk is full, give up the largest unfinished one instead.

@@ -21,12 +21,11 @@ import secrets
 import stat
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from functools import partial
 from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path, has_copy_name
 from l2sync.store.fs import marks, selinux
-from l2sync.store.fs.copy import Copy, remove_staged
+from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.copy_area import has_child, rescue_as_copy
 from l2sync.store.fs.file_guard import FileGuard
 from l2sync.store.fs.file_handle import FileHandle, same_thing
@@ -46,8 +45,7 @@ from l2sync.store.fs.transit import HIDDEN, OtherProject, Transit, join_project
 
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
-from .retired_files import remove_directory, retire, retire_or_remove, retire_unindexed, watch_old_file
-from .retired_names import stamp_of
+from .retired_files import is_mounted, retire, stamp_of
 
 PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""
@@ -73,7 +71,6 @@ CheckContent: TypeAlias = Callable[[bytes, int, os.stat_result], bool]
 """Whether a child of an open directory, with this status, has no write that the status hides. Raises OSError."""
 
 _check_content = ContextVar[CheckContent | None]("check_content", default=None)
-_note_old_file = ContextVar[Callable[[bytes, int], None] | None]("note", default=None)
 _divert = ContextVar[Divert | None]("divert", default=None)
 _diverted = ContextVar[frozenset[tuple[int, int]]]("diverted", default=frozenset())
 _MOST_TIMES = 16
@@ -96,8 +93,6 @@ class Exchanged(NamedTuple):
     links: int
     signature: bytes
     is_intact: Callable[[bytes, int], bool]
-    is_staged: bool = True
-    """False for a file that has been in the tree before, and that the caller still needs."""
 
 
 class _Old(NamedTuple):
@@ -107,7 +102,6 @@ class _Old(NamedTuple):
     guard: FileGuard | None
     staging: int | None = None
     """Where it goes without an exchange, if its successor comes from no staging directory."""
-    is_successor_staged: bool = True
 
     def judge(self, child: bytes, directory: int) -> None:
         """Raise Raced if a name no longer has this file as it was checked, and OSError if it has nothing."""
@@ -133,11 +127,8 @@ def _guarding(child: bytes, directory: int, expected: os.stat_result) -> Iterato
     with file:  # closed early: NFS and FUSE give a hidden name to a replaced file that is open
         if not same_thing(file.status, expected):
             raise Raced
-        watch_old_file(file.fd, file.status)
         guard = FileGuard(file)
     with guard:
-        if (note := _note_old_file.get()) is not None:
-            note(child, directory)
         if (check := _check_content.get()) is not None and not check(child, directory, expected):
             raise Raced
         yield _Old(expected, guard)
@@ -151,16 +142,6 @@ def checking_content(check: CheckContent) -> Iterator[None]:
         yield
     finally:
         _check_content.reset(token)
-
-
-@contextlib.contextmanager
-def noting_old_files(note: Callable[[bytes, int], None]) -> Iterator[None]:
-    """Within the block, this function is given each regular file that is about to lose a name, with its directory."""
-    token = _note_old_file.set(note)
-    try:
-        yield
-    finally:
-        _note_old_file.reset(token)
 
 
 def put(
@@ -216,8 +197,7 @@ def _move(
     staging: int | None = None,
 ) -> os.stat_result | None:
     with contextlib.nullcontext() if expected is None else _guarding(child, directory, expected) as standing:
-        direct = standing and standing._replace(staging=staging, is_successor_staged=not may_be_open)
-        if _replace(old, area, child, directory, direct, keep, freeing):
+        if _replace(old, area, child, directory, standing and standing._replace(staging=staging), keep, freeing):
             return None
         with FileHandle(old, area) as source, Transit(directory) as transit:
             hidden, copy = transit.receive(source)
@@ -225,7 +205,7 @@ def _move(
     with contextlib.suppress(OSError):  # it goes with the staging area, or stays a conflict copy
         if may_be_open:
             check_all_unused(old, area)
-        copy.remove_original(old, area, retire_or_remove if may_be_open else remove_staged)
+        copy.remove_original(old, area)
     return status
 
 
@@ -310,8 +290,7 @@ def _replace(
                 _check_moved(staged, area, old)
                 dispose(staged, area, old.status, keep, freeing)
             except (OSError, Raced):
-                before = ours.status.st_nlink, signature(ours.status)
-                exchanged = Exchanged(ours.fd, *before, guard.is_intact, old.is_successor_staged)
+                exchanged = Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status), guard.is_intact)
                 _give_back(staged, area, child, directory, exchanged)
                 raise
             return True
@@ -468,8 +447,7 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exc
     """Undo an exchange. Raises OSError; then what is left in ``area`` is a stray.
 
     A file that a user has saved over ours doesn't include the old one's last write. So each file that loses its name
-    becomes a conflict copy, and ours does if a user has opened it while it had the name. Else ours stays staged, or is
-    retired if it may be mounted. Its descriptor is of no use afterwards.
+    becomes a conflict copy, and ours does if a user has opened it while it had the name.
     """
     status = os.fstat(ours.fd)
     with _else_stray(staged, area, child):
@@ -478,19 +456,8 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exc
         except FileNotFoundError:  # a user has moved or deleted our file
             _return(staged, area, child, directory)
             return
-        is_file = stat.S_ISREG(status.st_mode)
-        if is_ours and is_file and ours.is_staged:
-            watch_old_file(ours.fd, status)
-        if not is_ours or (is_file and ours.links == 1 and _was_used(staged, area, ours)):
+        if not is_ours or (stat.S_ISREG(status.st_mode) and ours.links == 1 and _was_used(staged, area, ours)):
             _put_beside(staged, area, child, directory)
-        elif is_file and ours.is_staged:
-            os.dup2(area, ours.fd, inheritable=False)  # else the probe would find this descriptor
-            stage_again = partial(_rename_to, staged, area)
-            retire_unindexed(staged, area, stamp_of(status), stage_again)
-
-
-def _rename_to(new: bytes, target: int, child: bytes, directory: int) -> None:
-    rename_beneath(child, directory, new, target, RENAME_NOREPLACE)
 
 
 def _exchange_back(staged: bytes, area: int, child: bytes, directory: int, ours: os.stat_result) -> bool:
@@ -520,7 +487,7 @@ def _hold(child: bytes, area: int, held: contextlib.ExitStack) -> os.stat_result
 def _was_used(staged: bytes, area: int, ours: Exchanged) -> bool:
     """Whether our file, back in the staging area, is in use or was changed. True also if that can't be tested."""
     try:
-        if has_writer(staged, area):
+        if is_mounted(staged, area) or has_writer(staged, area):
             return True
         if without_ctime(signature(os.fstat(ours.fd))) != without_ctime(ours.signature):
             return True
@@ -550,7 +517,7 @@ def _replace_in_steps(staged: bytes, area: int, child: bytes, directory: int, ol
     _require_safe_rename(spare, refuge)
     old.judge(child, directory)
     if stat.S_ISDIR(old.status.st_mode):
-        remove_directory(child, directory)
+        os.rmdir(child, dir_fd=directory)
         return _replace(staged, area, child, directory, None, None, None)
     _require_space(spare, refuge)
     if not _move_checked(child, directory, spare, refuge, old):
@@ -649,7 +616,7 @@ def dispose(
 ) -> None:
     """Keep or remove a file that was checked, such as one that `set_aside` moved. Raises OSError."""
     if stat.S_ISDIR(status.st_mode):
-        remove_directory(child, directory)
+        os.rmdir(child, dir_fd=directory)
     elif (divert := _divert.get()) is not None and divert(child, directory, keep):
         return
     elif keep is None or not keep(child, directory):

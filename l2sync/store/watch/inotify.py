@@ -39,8 +39,6 @@ _ISDIR, _ENDS = int(flags.ISDIR), int(flags.IGNORED | flags.DELETE_SELF)
 _CLOSE_WRITE = int(flags.CLOSE_WRITE)
 _MAX_MOVES = 1024
 """Number of renames whose first half is remembered. Events of other processes may come between the halves."""
-_RESERVE = 64
-"""Watches that are given back when the kernel grants no more. Old files can't be removed without one (decision 142)."""
 _OPENS = flags.CREATE | flags.MODIFY
 _ALTERS = (flags.ISDIR | flags.ATTRIB, flags.ISDIR | flags.MODIFY)
 """Events of a directory's attributes. Setting its modification time alone is reported as MODIFY."""
@@ -66,8 +64,6 @@ class InotifyWatcher(Watcher):
         """``many``: above this number of directories, it stops and sets ``outgrown``. Raises OSError."""
         super().__init__(root, ignored, mounts)
         self.many = many
-        self._max_watches = 0
-        """While it is ``exhausted``."""
         try:
             self._inotify = INotify(nonblocking=True)
         except OSError:
@@ -109,7 +105,7 @@ class InotifyWatcher(Watcher):
             self.exhausted = False
             for path in [path for path in self._numbers if path != ROOT and self._ignored(path)]:
                 self._forget(path)  # the patterns have changed
-        while waiting and not self.outgrown and not (self.exhausted and len(self._paths) >= self._max_watches):
+        while waiting and not self.outgrown:
             path = waiting.pop()
             try:
                 fd = self._beneath.open(path, DIRECTORY)
@@ -123,20 +119,12 @@ class InotifyWatcher(Watcher):
                 if error.errno == errno.ENOSPC:
                     self.exhausted = True
                     self.outgrown = self.many is not None
-                    self._leave_reserve()
                     break
                 if error.errno not in GONE:
                     raise
             finally:
                 os.close(fd)
         return fresh
-
-    def _leave_reserve(self) -> None:
-        """Remove the newest watches of directories without watched subdirectories."""
-        self._max_watches = max(len(self._paths) - _RESERVE, (len(self._paths) + 1) // 2)
-        for path in reversed(list(self._numbers)):
-            if len(self._paths) > self._max_watches and path != ROOT and path not in self._below:
-                self._forget(path)
 
     def close(self) -> None:
         """Stop watching."""

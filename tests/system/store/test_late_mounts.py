@@ -11,10 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.base.time_units import DAY
+from l2sync.base.time_units import DAY, SECOND
 from l2sync.store.commit.applier import Applier
+from l2sync.store.fs.descriptor import opened
+from l2sync.store.history import mounted_files
+from l2sync.store.staging import swap
+from l2sync.store.staging.aside import carry
 from l2sync.store.staging.deferred_free import LARGE
+from l2sync.store.staging.retired_files import Mounted
 from tests.system.store.test_mounted_files import container, notices, write_keeping_size_and_time
+from tests.system.store.test_rename_domains import disks, site  # noqa: F401
 
 pytestmark = pytest.mark.root
 NAMES = ("a", "file", "z")
@@ -50,6 +56,10 @@ def mounted_during_commit(a, b, point):
             patch.setattr(Applier, "run", run)
             assert not b.mirror(a).failed
         yield inside[0]
+
+
+def left_over(b):
+    return [*b.root.glob(".l2sync/retired/*"), *b.root.glob(".l2sync/aside/*")]
 
 
 def assert_rescued(b):
@@ -110,6 +120,35 @@ def test_files_without_a_mount_go_at_the_next_check(pair):
         (a.root / name).write_text(name)
     b.mirror(a)
     assert notices(b) == [] and not [*b.root.glob(".l2sync/retired/*"), *b.root.glob(".l2sync/aside/*")]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("change", ["echo second >file", "rm file"])
+@pytest.mark.parametrize("keep_ns", [0, DAY])
+def test_a_mounted_file_of_another_subvolume_stays(site, tmp_path, keep_ns, change):  # noqa: F811
+    s = site("btrfs", keep_versions_ns=keep_ns)
+    (s.here / "file").write_text("first")
+    s.sync()
+    with container(s.there / "file", tmp_path / "point") as inside:
+        subprocess.run(["sh", "-c", change], cwd=s.here, check=True)
+        assert "mount its directory" in s.b.mirror(s.a).failed[b"d/file"]
+        inside.write_text("of the container")
+    assert [file.read_text() for file in s.there.iterdir()] == ["of the container"]
+    assert not s.b.store.history.versions()
+
+
+@pytest.mark.slow
+def test_a_directory_with_a_mounted_file_is_not_copied_out_of_its_subvolume(site, tmp_path):  # noqa: F811
+    s = site("btrfs")
+    (s.there / "top/sub").mkdir(parents=True)
+    (s.there / "top/sub/file").write_text("first")
+    with opened(os.open(s.there, os.O_RDONLY)) as source, opened(os.open(s.b.root, os.O_RDONLY)) as target:
+        with container(s.there / "top/sub/file", tmp_path / "point") as inside:
+            with pytest.raises(Mounted):
+                carry(b"top", source, b"carried", target)
+            inside.write_text("of the container")
+        carry(b"top", source, b"carried", target)
+    assert (s.b.root / "carried/sub/file").read_text() == "of the container"
 
 
 def test_retired_files_go_when_they_take_much_space_and_at_a_pause(pair):
@@ -235,3 +274,56 @@ def test_a_write_is_kept_if_its_time_is_restored_after_a_check(pair, tmp_path):
         os.utime(inside, ns=(before.st_atime_ns, before.st_mtime_ns))
     ((fault, _),) = notices(b)
     assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "other file"
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_a_written_version_is_named_although_a_backup_has_linked_it(pair, tmp_path):
+    a, b = pair
+    (a.root / "file").write_text("second")
+    with mounted_during_commit(a, b, tmp_path / "point") as inside:
+        subprocess.run(["cp", "-al", b.root / ".l2sync/versions", tmp_path / "backup"], check=True)
+        inside.write_text("of the container")
+    assert_rescued(b)
+
+
+def test_a_write_is_kept_after_the_clock_was_set_back(pair, tmp_path, monkeypatch):
+    (a, b), now = pair, time.time_ns
+    (a.root / "file").write_text("second")
+    b.mirror(a)
+    assert notices(b) == []
+    monkeypatch.setattr(time, "time_ns", lambda: now() - 60 * SECOND)
+    (a.root / "file").write_text("third")
+    with mounted_during_commit(a, b, tmp_path / "point") as inside:
+        b.reopen()
+        inside.write_text("of the container")
+    assert_rescued(b)
+
+
+@pytest.mark.parametrize("pair", [DAY], indirect=True)
+def test_a_chmod_while_a_version_is_compared_is_no_write(pair, tmp_path):
+    a, b = pair
+    (a.root / "file").write_text("second")
+    with mounted_during_commit(a, b, tmp_path / "point"):
+        notices(b)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(mounted_files, "read_again", lambda *_, **__: None)
+        assert notices(b) == []
+    assert notices(b) == [] and len(b.store.history.versions()) == 1
+
+
+def test_a_new_file_that_is_mounted_just_before_its_exchange_is_undone(pair, tmp_path):
+    a, b = pair
+    (a.root / "file").write_text("second")
+    with contextlib.ExitStack() as stack:
+        inside = []
+
+        def check_moved_unused(*_):
+            inside.append(stack.enter_context(container(b.root / "file", tmp_path / "point")))
+            raise swap.Raced
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(swap, "check_moved_unused", check_moved_unused)
+            assert b.mirror(a).changed == [b"file"]
+        inside[0].write_text("of the container")
+    assert (b.root / "file").read_text() == "first file"
+    assert [copy.read_text() for copy in b.root.glob("file?*")] == ["of the container"]

@@ -10,8 +10,7 @@ import pytest
 
 from l2sync.base.time_units import DAY
 from l2sync.store.history.restore import CannotRestore
-from l2sync.store.index.former_rows import FormerRows
-from tests.system.store.test_invisible_mounts import left_over, restart
+from tests.system.store.test_late_mounts import left_over
 from tests.system.store.test_mounted_files import notices
 
 pytestmark = pytest.mark.root
@@ -57,7 +56,7 @@ def test_random_changes_with_readers_and_restarts(replica, seed):
             if act == "close" and readers:
                 readers.pop(0).close()
             elif act == "restart":
-                restart(b)
+                b.reopen()
             elif act == "check":
                 assert notices(b) == [], step
-    assert notices(b) == notices(b) == [] and not left_over(b) and not FormerRows(b.store.index).rows
+    assert notices(b) == notices(b) == [] and not left_over(b)

@@ -469,9 +469,8 @@ def test_a_kill_at_any_step_leaves_old_or_new_and_no_stray(site: Callable[..., S
             assert look(s.there).get(name) in (old[name], new.get(name)), step
             is_between_renames = kind == "bindfs" and name not in after_kill
             assert is_between_renames or after_kill.get(name) in (old[name], new.get(name)), step
-        assert all(name in old or name.endswith(".annex") for name in os.listdir(s.there)), step
-        assert s.b.scan() == [] and s.b.store.health() is None, step
         assert set(os.listdir(s.there)) <= old.keys(), step
+        assert s.b.scan() == [], step
         result = s.b.receive(s.a, [s.a.entries[TreePath(path)] for path in (b"d", b"d/deleted", b"d/edited")])
         assert look(s.there) == new, (step, result.failed, result.changed)
         versions = {path.read_bytes() for path in (s.b.root / ".l2sync/versions/d").glob("*/*")}

@@ -422,10 +422,8 @@ def test_only_files_beyond_the_budget_of_watches_count_as_written(replica, monke
     if renamed:
         b.mirror(a)
         (a.root / "e").rename(a.root / "moved")
-    budget = write_watch.WatchGroup.budget.fget
-    excess = {group: group.budget - 5 for group in (write_watch.FILES, write_watch.ONE_SHOTS)}
-    reduced = property(lambda group: max(budget(group) - excess.get(group, 0), 0))
-    monkeypatch.setattr(write_watch.WatchGroup, "budget", reduced)
+    budget, excess = write_watch.WatchGroup.budget.fget, write_watch.FILES.budget - 5
+    monkeypatch.setattr(write_watch.WatchGroup, "budget", property(lambda group: max(budget(group) - excess, 0)))
     b.mirror(a)
     assert sum(is_racy(sig) for _, sig in b.store.index.seen()) == 20 - 5
     assert (write_watch.FILES.budget, write_watch.ONE_SHOTS.budget, b.scan()) == (5, 5, [])
@@ -460,7 +458,7 @@ def test_an_original_that_is_written_after_its_copy_stays(tmp_path):
         (made := copy.Copy(b"copy", fd)).make(b"d", fd)
         overwrite(tmp_path / "d/f")
         with pytest.raises(Swapped):
-            made.remove_original(b"d", fd, copy.remove_staged)
+            made.remove_original(b"d", fd)
     assert (tmp_path / "d/f").read_text() == "NEW"
 
 

@@ -60,7 +60,7 @@ def around_the_move(monkeypatch, before=None, after=None, together=True):
 def test_each_is_kept_with_the_record_and_the_cost_of_a_single_one(changed, monkeypatch):
     a, b = changed
     noted, note, taken, take = [], versions.Versions.note, [], old_files.take_files
-    monkeypatch.setattr(versions.Versions, "note", lambda self, *one: (noted.append(one[0]), note(self, *one)))
+    monkeypatch.setattr(versions.Versions, "note", lambda self, one: (noted.append(one), note(self, one)))
     monkeypatch.setattr(old_files, "take_files", lambda *given: (taken.extend(found := take(*given)), found)[1])
     result = b.mirror(a)
     assert (result.failed, result.changed, differences(a, b), b.scan()) == ({}, [], [], [])

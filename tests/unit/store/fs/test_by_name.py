@@ -36,13 +36,12 @@ NAMES_IN = {
     "file_handle": {"link", "symlink", "mkdir", "mknod"},  # fresh, in an area of our own; a link of what is held open
     "swap": {"rename_beneath", "unlink", "rmdir", "link", "mkdir"},  # moves, then judges what it has moved
     "transit": {"mkdir", "rmdir", "unlink", "rmtree", "rename_beneath"},  # a random name, judged when open; and in it
-    "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area
+    "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area; removes what it has copied
     "new_files": {"rename_files"},  # from our own area, to free names only
     "new_directories": {"rename_beneath", "rmtree"},  # the same; removes what has never left our own area
     "old_files": {"take_files"},  # as swap
     "expendable": {"rmdir"},  # in directories whose owner could remove it himself
-    "retired_files": {"rename", "mkdir", "rmdir"},  # what swap has judged; directories that are empty
-    "annexes": {"rmdir", "rename_beneath"},  # in its own directory; that itself, to a free name
+    "directories": {"rmdir"},  # takes what is empty only
     "deferred_free": {"unlink"},  # what placing has judged, in our own area
     "quarantine": {"rename_beneath"},  # an administrator's: all that stands there, whatever it is
     "aside": {"rename_beneath", "mkdir"},  # within the private directory, or out of a transit directory
@@ -55,12 +54,8 @@ NAMES_IN = {
     "pending_io": {"write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
-    "probe": {"rename", "rename_beneath", "mkdir", "mknod", "unlink", "rmdir"},
-    "sweep": {"unlink"},
-    "references": {"rename", "link", "unlink"},
+    "retired_files": {"rename", "mkdir", "unlink"},
     "ballast": {"unlink"},
-    "settled_time": {"unlink"},
-    "unverified_files": {"link"},
     "mounted_files": {"rename_beneath", "rmtree"},
     "former_markers": {"unlink"},
     "kept_chunks": {"unlink"},

@@ -80,31 +80,22 @@ def test_every_version_is_exact_with_zeros_repeated_chunks_and_other_sizes(busy:
         assert len(spares(b)) == 1
 
 
-@pytest.fixture(params=[True, False], ids=["probe", "no probe"])
-def _with_and_without_probe(request, monkeypatch):
-    """A probe keeps a file that somebody refers to from becoming a spare, but is not possible everywhere."""
-    if not request.param:
-        monkeypatch.setattr("l2sync.store.staging.probe._remove_watched", lambda *_: None)
-
-
-@pytest.mark.usefixtures("_with_and_without_probe")
 @pytest.mark.parametrize("how", ["open", "mapped", "linked"])
 def test_a_reader_of_an_old_version_sees_no_change(busy: Pair, how: str, tmp_path: Path) -> None:
     a, b = busy
     old = image(b).read_bytes()
     with image(b).open("rb") as file:
         mapped = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) if how == "mapped" else None
-        if how != "open":
-            file.close()
         next_version(a, b)
         if how == "linked":
             os.link(spares(b)[0], tmp_path / "other")
+        if how != "open":
+            file.close()
         next_version(a, b)
         seen = file.read() if how == "open" else mapped[:] if mapped else (tmp_path / "other").read_bytes()
     assert seen == old
 
 
-@pytest.mark.usefixtures("_with_and_without_probe")
 @pytest.mark.parametrize("closed", ["d", "d/image"])
 def test_no_inode_is_recycled_that_more_users_could_reach(busy: Pair, closed: str) -> None:
     a, b = busy

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import os
 import select
@@ -131,24 +130,6 @@ def test_exhausted_watches_are_told_with_their_remedy(root: Path, monkeypatch: p
     assert watcher.watch() == [] and watcher.exhausted
     assert "fs.inotify.max_user_watches" in (watcher.warning or "")
     watcher.close()
-
-
-def test_an_exhausted_watcher_leaves_some_watches_to_others(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    real = INotify.add_watch
-
-    def limited(*arguments):
-        if watcher.watched >= 200:
-            raise OSError(errno.ENOSPC, "No space left on device")
-        return real(*arguments)
-
-    for number in range(150):
-        (root / f"{number}/sub").mkdir(parents=True)
-    monkeypatch.setattr(INotify, "add_watch", limited)
-    with contextlib.closing(watcher := InotifyWatcher(root, lambda path: False)):
-        watcher.watch()
-        assert watcher.exhausted and 100 < (count := watcher.watched) < 190
-        (root / "new").mkdir()
-        assert b"new" in watcher.read().paths and watcher.watched == count
 
 
 def readable(watcher: Watcher) -> bool:

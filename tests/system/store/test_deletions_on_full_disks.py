@@ -1,4 +1,4 @@
-"""A peer's deletion frees space on a full file system, although each old file needs a probe."""
+"""A peer's deletion frees space on a full file system."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ import pytest
 from l2sync.store import TreeOptions
 from tests.rig.file_systems import mounted
 from tests.rig.replica import Replica
-from tests.system.store.test_invisible_mounts import detached, left_over, restart
-from tests.system.store.test_late_mounts import assert_rescued
+from tests.system.store.test_late_mounts import left_over
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 MIB = {"ext4": 40, "tmpfs": 40, "btrfs": 120}
@@ -58,7 +57,7 @@ def test_deleted_files_are_freed(tmp_path, kind, refills, is_nested):
         if refills:
             next(b.root.glob("d/.l2sync/ballast" if is_nested else ".l2sync/ballast")).unlink()
             fill(filler)
-        restart(b)
+        b.reopen()
         assert [b.store.health() for _ in range(2)][-1] is None
         assert not [*left_over(b), *b.root.glob("d/.l2sync/retired/*"), *b.store.warnings]
 
@@ -72,22 +71,3 @@ def test_a_full_crossed_mount_takes_a_deletion(tmp_path):
         subprocess.run("rm d/*", shell=True, cwd=a.root, check=True)
         assert not b.mirror(a).failed and b.store.health() is None
         assert not list(b.root.glob("d/.l2sync/retired/*"))
-
-
-def test_a_probe_without_space_for_its_manifest_outlasts_a_restart(tmp_path):
-    with on_a_small_disk(tmp_path, "tmpfs", False) as (a, b, filler), contextlib.ExitStack() as stack:
-        inside = stack.enter_context(detached(b.root / "d/0"))
-        (a.root / "d/0").unlink()
-        assert not b.mirror(a).failed
-        (b.root / ".l2sync/ballast").unlink()
-        fill(filler)
-        for _ in range(3):
-            b.store.health()
-            restart(b)
-        assert list(b.root.glob(".l2sync/retired/probe-*/member-*"))
-        filler.unlink()
-        b.store.health()
-        inside.write_text("of the container")
-        stack.close()
-        assert_rescued(b)
-        assert not list(b.root.glob(".l2sync/retired/*"))
