@@ -46,6 +46,7 @@ from .staging.retired_files import sweep
 from .staging.reusable_staging import ReusableStaging
 from .staging.spare_files import SpareFiles
 from .staging.staging import StagedBatch
+from .staging.swap import Swapper
 from .watch.watcher import OwnArrivals
 
 BatchKey: TypeAlias = tuple[int, int]
@@ -158,13 +159,13 @@ class Batches:
         return self._staged[key].io.running() if key in self._staged else []
 
     def commit(
-        self, beneath: Beneath, key: BatchKey, targets: Iterable[Target], last: bool, special: bool
+        self, swapper: Swapper, key: BatchKey, targets: Iterable[Target], last: bool, special: bool
     ) -> CommitResult:
         """Put the targets in place on disk, and record them in the index. The ``last`` commit of a batch ends it.
 
         ``special``: whether FIFOs and device nodes are kept in sync as well.
         """
-        targets = PackedTargets.of(targets)
+        beneath, targets = swapper.beneath, PackedTargets.of(targets)
         if (staged := self._of(key, beneath)) is not None:
             staged.settle()
             self._check_room(staged)
@@ -192,7 +193,7 @@ class Batches:
                 rules, note, scans, own = self._ignore, self._guard.note, self._scans, self.arrivals
                 index, freeing, unplaced = self._index, self.freeing, self.unplaced
                 applier = Applier(
-                    beneath,
+                    swapper,
                     index,
                     rules,
                     special,
@@ -307,9 +308,9 @@ class Batches:
         self._staged.clear()
         self.spares.clear()
 
-    def recover(self, beneath: Beneath) -> None:
+    def recover(self, swapper: Swapper) -> None:
         """Finish or adopt what a crash interrupted, and find the staged files that can be used again."""
-        self._reusable_staging.recover(beneath, self.interrupted.recover(beneath))
+        self._reusable_staging.recover(swapper.beneath, self.interrupted.recover(swapper))
 
     def clean(self, beneath: Beneath, fresh: list[System]) -> None:
         """Remove what a killed agent has staged on file systems that are new in the tree. Empties the list."""

@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from l2sync.modtree import PRIVATE, MalformedEntry, TreePath
 
 from .batches import Batches
-from .fs.copy_area import rescuing_into
 from .fs.tree_root import Beneath
 from .fs.writers import WriterTest
 from .history.mounted_files import MountedFiles
@@ -18,8 +17,8 @@ from .index.index import Index
 from .root.mounts import Mounts
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
-from .scan.mapped_writes import comparing_old_files
-from .staging.retired_files import retiring_into
+from .scan.mapped_writes import content_check
+from .staging.swap import Swapper
 
 _OUR_FAULT = (sqlite3.ProgrammingError, sqlite3.IntegrityError, sqlite3.NotSupportedError)
 
@@ -72,10 +71,16 @@ class TreeAccess:
                 raise Paused(self._guard.reason(error) or f"the tree cannot be used: {error}") from error
 
     @contextmanager
-    def replacing(self) -> Iterator[Beneath]:
-        """As `trusted`, for an operation that may replace or remove files."""
-        with self.trusted() as beneath, self.mounted.replacing(beneath):
-            yield beneath
+    def replacing(self) -> Iterator[Swapper]:
+        """As `trusted`, for an operation that may replace or remove files. Yields what does that."""
+        with self.trusted() as beneath, self.mounted.replacing(beneath) as diversion:
+            yield Swapper(beneath, content_check(beneath, self._index), diversion)
+
+    @contextmanager
+    def swapping(self) -> Iterator[Swapper]:
+        """As `replacing`, for an operation that only adds or moves files. It skips the search for mounts."""
+        with self.trusted() as beneath:
+            yield Swapper(beneath, content_check(beneath, self._index))
 
     @contextmanager
     def held(self) -> Iterator[None]:
@@ -97,12 +102,7 @@ class TreeAccess:
             self._ignored.hide(frozenset(TreePath(top + b"/" + PRIVATE) for top in self._mounts.view.crossed))
             if self._mounts.fresh:
                 self._batches.clean(beneath, self._mounts.fresh)
-            with (
-                rescuing_into(beneath),
-                retiring_into(beneath),
-                self._writers.operation(beneath),
-                comparing_old_files(beneath, self._index),
-            ):
+            with self._writers.operation(beneath):
                 yield
         finally:
             self._mounts.leave(beneath)
@@ -110,7 +110,7 @@ class TreeAccess:
     def recover(self, beneath: Beneath) -> None:
         """Finish or adopt what a crash interrupted. The first operation in the tree does it, and no other."""
         self._recovered = True
-        self._batches.recover(beneath)
+        self._batches.recover(Swapper(beneath, content_check(beneath, self._index)))
 
     @contextmanager
     def index_errors(self) -> Iterator[None]:

@@ -57,8 +57,8 @@ class TreeHistory:
 
         Raises CannotRestore, Paused.
         """
-        with self._access.replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
-            return restore(beneath, self._index, keeping, wanted(beneath, path, version), self._trust, absent)
+        with self._access.replacing() as swapper, self._versions.keeping_anyway(swapper.beneath, ()) as keeping:
+            return restore(swapper, self._index, keeping, wanted(swapper.beneath, path, version), self._trust, absent)
 
     def restore(self, path: TreePath, version: bytes | None) -> tuple[list[TreePath], dict[TreePath, str]]:
         """As `restore_versions` with no host absent. Returns the changed paths, and the reasons of the failed ones."""
@@ -73,8 +73,8 @@ class TreeHistory:
         gone = set(paths)
         if not gone:
             return RestoreResult(), []
-        with self._access.replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
-            return restore_missing(beneath, self._index, keeping, gone, self._trust, absent)
+        with self._access.replacing() as swapper, self._versions.keeping_anyway(swapper.beneath, ()) as keeping:
+            return restore_missing(swapper, self._index, keeping, gone, self._trust, absent)
 
     def give_back(self, paths: Iterable[TreePath]) -> tuple[list[TreePath], list[TreePath]]:
         """As `restore_deleted` with no host absent. Returns the changed paths, and those that are still missing."""
@@ -120,7 +120,7 @@ class TreeHistory:
 
     @contextmanager
     def _resolver(self) -> Iterator[Resolver]:
-        with self._access.replacing() as beneath, self._versions.keeping(beneath, ()) as keeping:
+        with self._access.replacing() as swapper, self._versions.keeping(swapper.beneath, ()) as keeping:
             # Other nodes' deletions are kept for some minutes even if no versions are. A user who resolves a conflict
             # has seen what goes. So `brief` keeps a losing version only if the versions belong to several users.
-            yield Resolver(beneath, self._index, keeping, self._node_name, brief=self._versions.brief)
+            yield Resolver(swapper, self._index, keeping, self._node_name, brief=self._versions.brief)

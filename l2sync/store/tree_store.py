@@ -367,11 +367,11 @@ class TreeStore:
         were filled, and the paths that could not be moved, with the reason: the next scan reports these as new.
         Raises Paused.
         """
-        with self._access.trusted() as beneath:
+        with self._access.swapping() as swapper:
             drop_positions(self.index)
             changed = self.index.changed(digests)
             standing = changed.union(*map(ancestors, changed))
-            done = set_aside(beneath, [path for path in digests if path not in standing])
+            done = set_aside(swapper, [path for path in digests if path not in standing])
             self.index.forget(digests.keys() - changed - set(buried))
             return [self.guard.root / os.fsdecode(place) for place in done.places], done.left
 
@@ -461,8 +461,9 @@ class TreeStore:
         if request.paths is None and request.in_parts and not request.continues:
             with self._access.index_errors():
                 self._scans.begin()
-        with self._access.trusted() as beneath:
-            self._batches.interrupted.adopt(beneath)
+        with self._access.swapping() as swapper:
+            beneath = swapper.beneath
+            self._batches.interrupted.adopt(swapper)
             self._flag_closed_files(beneath)
             if request.paths is None and not request.continues:
                 flag_written_files(beneath, self.index, self._scans.seen)
@@ -554,11 +555,12 @@ class TreeStore:
         known = (one.expected for one in targets.exceptions if one.expected is not None)
         replaces = any(old.kind is Kind.FILE for old in known)
         replaces = replaces or not all(map(is_deletion, filter(None, targets.expected)))
-        with self._access.replacing() if replaces else self._access.trusted() as beneath:
+        with self._access.replacing() if replaces else self._access.swapping() as swapper:
+            beneath = swapper.beneath
             self._flag_closed_files(beneath)
             local, refused = self.index.owners.targets(rebased(targets, self.index), self.index.entry)
             self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
-            result = self._batches.commit(beneath, key, local, last, self.options.devices)
+            result = self._batches.commit(swapper, key, local, last, self.options.devices)
             flag_suspects(beneath, self.index, self._scans.seen, set(result.changed))
             applied = self.index.owners.all_portable(result.applied)
             result.applied = applied if targets.files else list(applied)

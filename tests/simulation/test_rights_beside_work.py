@@ -57,7 +57,7 @@ def test_a_log_gets_its_new_owner_although_a_scan_precedes_each_commit(world, ha
 
 
 def test_content_that_has_waited_for_one_directory_holds_up_no_link_while_another_stays_closed(world, monkeypatch):
-    root, take = world.disks[0].root, applier.take
+    root, take = world.disks[0].root, applier.Swapper.take
     (root / "site").mkdir(0o700)
     os.chown(root / "site", FORMER_OWNER, 0)
     write(root / "site/old", b"old")
@@ -65,12 +65,12 @@ def test_content_that_has_waited_for_one_directory_holds_up_no_link_while_anothe
     world.scan(0)
     world.converge()
 
-    def failing(child, *arguments):
+    def failing(swapper, child, *arguments):
         if child == b"stuck":
             raise OSError(errno.EPERM, os.strerror(errno.EPERM))
-        return take(child, *arguments)
+        return take(swapper, child, *arguments)
 
-    monkeypatch.setattr(applier, "take", failing)
+    monkeypatch.setattr(applier.Swapper, "take", failing)
     (world.closed[0] / "stuck").unlink()
     world.scan(0)
     world.run(SECOND)

@@ -30,7 +30,6 @@ from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import SPECIAL, kind_of, outdated_signature, signature
-from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
@@ -42,7 +41,7 @@ from l2sync.store.scan.scan_session import ScanSession
 from l2sync.store.staging.checked_directories import indexed_access
 from l2sync.store.staging.deferred_free import DeferredFree
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Keep, Raced, put, take
+from l2sync.store.staging.swap import Keep, Raced, Swapper
 from l2sync.store.watch.watcher import OwnArrivals
 
 from .confinements import Confinements
@@ -79,7 +78,7 @@ class Applier:
 
     def __init__(
         self,
-        beneath: Beneath,
+        swapper: Swapper,
         index: Index,
         ignore: IgnoreMatcher,
         special: bool,
@@ -95,7 +94,8 @@ class Applier:
     ) -> None:
         self._unplaced = unplaced
         self._receive, self._reported = scans.receive, ReportedPaths() if scans.receive else scans.seen
-        self._beneath = beneath
+        self._swapper = swapper
+        self._beneath = beneath = swapper.beneath
         self._outdated = outdated
         self._keeping = keeping
         self._freeing = freeing
@@ -116,12 +116,14 @@ class Applier:
         )
         self._new_files = NewFiles(batch, arrivals, self._writes)
         self._new_directories = NewDirectories(batch, self._directories, self._new_files, arrivals)
-        self._old_files = OldFiles(batch, self.outcomes, keeping, self._written.enter, self._new_files, self._writes)
-        self._late_writers = LateWriters(batch, self.outcomes, freeing)
+        self._old_files = OldFiles(
+            swapper, batch, self.outcomes, keeping, self._written.enter, self._new_files, self._writes
+        )
+        self._late_writers = LateWriters(swapper, batch, self.outcomes, freeing)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
         self._kept_names = KeptNames(unplaced, (), self._result.failed)
-        self._hidden = HiddenDirectories(batch, self._directories, self.outcomes, ())
+        self._hidden = HiddenDirectories(swapper, batch, self._directories, self.outcomes, ())
         self._records: list[tuple[Entry, bytes]] = []
         self._packed_records: list[tuple[Item, bytes]] = []
         self.refreshed: dict[TreePath, bytes] = {}
@@ -130,9 +132,9 @@ class Applier:
 
     def _plan(self) -> None:
         """Build the parts that depend on the jobs."""
-        self._links = LinkPlan(self._jobs, self._index, self._batch, self._directories, self._writes)
+        self._links = LinkPlan(self._swapper, self._jobs, self._index, self._batch, self._directories, self._writes)
         self._commit_directories = CommitDirectories(
-            self._beneath,
+            self._swapper,
             self._index,
             self._batch,
             self._directories,
@@ -143,7 +145,7 @@ class Applier:
             self._unsynced,
         )
         self._sources = ContentSources(
-            self._batch, self._index, self._directories, self._jobs, self._links, self._writes
+            self._swapper, self._batch, self._index, self._directories, self._jobs, self._links, self._writes
         )
         self._judge = PreconditionCheck(
             self._beneath, self._directories, self._links, self._sources, self._ignore, self._special, self._writes
@@ -164,7 +166,10 @@ class Applier:
             jobs = self._supply_all()
             with self._batch.exchanging(), contextlib.closing(self._late_writers):
                 self._change_names(jobs)
-                SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
+                shared = SharedInodes(
+                    self._swapper, self.outcomes, self._sources, self._links, self._batch, self._directories
+                )
+                shared.separate()
             self._outdated.forget(job.entry for job in self._ended)
             self._outdated.forget(entry for entry, _ in self._records)
             self._outdated.forget(self._old_files.applied())
@@ -200,7 +205,7 @@ class Applier:
     def _change_names(self, jobs: list[Job]) -> None:
         """Make, replace and remove all names."""
         if self._order.needed:
-            self._hidden = HiddenDirectories(self._batch, self._directories, self.outcomes, jobs)
+            self._hidden = HiddenDirectories(self._swapper, self._batch, self._directories, self.outcomes, jobs)
         with contextlib.closing(self._hidden):
             directories = [job for job in jobs if job.entry.kind is Kind.DIR]
             with contextlib.closing(self._new_directories):
@@ -383,7 +388,7 @@ class Applier:
         if job.status is not None and (holder := self._written.enter_for(job.path)) != directory:
             # A conflict copy in the copy area has the name. It can't be exchanged with a directory of the tree.
             spare, area = self._batch.fresh_name(), self._batch.at(job.path)
-            take(name(job.path), holder, spare, area, job.status, self._keep(job))
+            self._swapper.take(name(job.path), holder, spare, area, job.status, self._keep(job))
             job.status = None
         self._commit_directories.make(job, directory, self._keep(job))
 
@@ -412,7 +417,9 @@ class Applier:
                 watch = partial(self._writes.watch_staged, job)
                 if job.staged == _UNLINKED:
                     self._links.put_follower(job, directory, job.status, keep)
-                elif copy := put(job.staged, area, name(job.path), directory, job.status, keep, self._freeing, watch):
+                elif copy := self._swapper.put(
+                    job.staged, area, name(job.path), directory, job.status, keep, self._freeing, watch
+                ):
                     job.inode, self._forwarding.needed = copy.st_ino, True
             except OSError as error:
                 if error.errno not in NOT_EMPTY:
@@ -480,7 +487,7 @@ class Applier:
             assert job.status is not None, "what is judged free to be removed was seen"
             area = self._batch.at(job.path)
             spare = self._batch.fresh_name()
-            take(name(job.path), directory, spare, area, job.status, self._keep(job), self._freeing)
+            self._swapper.take(name(job.path), directory, spare, area, job.status, self._keep(job), self._freeing)
             self._links.touch(job.status)
         elif not self._commit_directories.remove(job, directory):
             self._end_not_empty(job)

@@ -16,7 +16,7 @@ from l2sync.store.fs.openat import CrossDevice, Swapped
 from l2sync.store.fs.stat import SPECIAL, kind_of, same_attributes, same_content
 from l2sync.store.index.index import Index
 from l2sync.store.staging.staging import StagedBatch, StagedFile
-from l2sync.store.staging.swap import is_diverted
+from l2sync.store.staging.swap import Swapper
 
 from .job import Job
 from .link_plan import LinkPlan
@@ -28,6 +28,7 @@ class ContentSources:
 
     def __init__(
         self,
+        swapper: Swapper,
         batch: StagedBatch,
         index: Index,
         directories: Directories,
@@ -35,6 +36,7 @@ class ContentSources:
         links: LinkPlan,
         writes: MaskedWrites,
     ) -> None:
+        self._swapper = swapper
         self._links = links
         self._writes = writes
         self._batch = batch
@@ -97,7 +99,7 @@ class ContentSources:
             status = self._directories.unchanged(path, giver.row.signature)
             if status is None or not same_attributes(entry, status, system) or not self._same_xattrs(entry, giver):
                 continue  # the inode has one set of attributes, and the old name still shows it
-            if is_diverted(status):
+            if self._swapper.is_diverted(status):
                 continue  # it is bind-mounted: inotify would report no write through the mount under the new name
             if not self._links.can_move_inode(giver, entry):
                 continue  # its other names would share the inode with this path

@@ -23,13 +23,12 @@ from l2sync.store.fs.holdings import is_same_inode
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
 from l2sync.store.fs.stat import kind_of, owner_of, signature, signed_owner, without_ctime
-from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Keep, Raced, put
+from l2sync.store.staging.swap import Keep, Raced, Swapper
 
 from .expendable import clear
 from .in_place import InPlace, is_same_directory
@@ -57,7 +56,7 @@ class CommitDirectories:
 
     def __init__(
         self,
-        beneath: Beneath,
+        swapper: Swapper,
         index: Index,
         batch: StagedBatch,
         directories: Directories,
@@ -68,7 +67,7 @@ class CommitDirectories:
         unsynced: UnsyncedEntries,
     ) -> None:
         self._unsynced = unsynced
-        self._beneath = beneath
+        self._swapper, self._beneath = swapper, swapper.beneath
         self._index = index
         self._batch = batch
         self._directories = directories
@@ -97,7 +96,9 @@ class CommitDirectories:
         job.staged = self._batch.fresh_name()
         area = self._batch.at(job.path)
         made = make(job.entry, job.staged, area, self._beneath.system(job.path).xattrs)
-        self._directories.hold(job.path, put(job.staged, area, name(job.path), directory, job.status, keep) or made)
+        self._directories.hold(
+            job.path, self._swapper.put(job.staged, area, name(job.path), directory, job.status, keep) or made
+        )
         job.made = True
 
     def note_attributes(self, job: Job) -> None:
@@ -312,7 +313,7 @@ class CommitDirectories:
         if self._beneath.holds_closed(job.path):
             return False
         spare = self._batch.fresh_name(), self._batch.at(job.path)
-        return clear(job.path, self._directories.get(job.path), self._ignore, spare)
+        return clear(self._swapper, job.path, self._directories.get(job.path), self._ignore, spare)
 
     def why_not_empty(self, job: Job) -> str | None:
         """Why a directory keeps what is in it; None if a scan would report that, so that the path counts as changed."""

@@ -13,13 +13,13 @@ from l2sync.store.fs.openat import DIRECTORY, open_beneath, rewound, stat_beneat
 from l2sync.store.fs.transit import is_transit
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.scan.listing import names_in
-from l2sync.store.staging.swap import Raced, take
+from l2sync.store.staging.swap import Raced, Swapper
 
 _DEEPEST = 128
 """Levels of directories that are emptied. Each takes an open descriptor."""
 
 
-def clear(path: TreePath, directory: int, ignore: IgnoreMatcher, spare: tuple[bytes, int]) -> bool:
+def clear(swapper: Swapper, path: TreePath, directory: int, ignore: IgnoreMatcher, spare: tuple[bytes, int]) -> bool:
     """Empty an open directory of the tree if all that is left in it is expendable, and not open for writing.
 
     Returns whether it was emptied: else nothing is removed. ``spare``: an unused name in the staging area, and the
@@ -40,17 +40,19 @@ def clear(path: TreePath, directory: int, ignore: IgnoreMatcher, spare: tuple[by
     for child, below in list(names_in(rewound(directory))):
         # Checked again, because another thing may have taken the name.
         if ignore.expendable(TreePath(path + b"/" + child), below):
-            _remove(child, below, directory, owner, spare)
+            _remove(swapper, child, below, directory, owner, spare)
     return True
 
 
-def _remove(child: bytes, is_directory: bool, above: int, owner: int, spare: tuple[bytes, int], depth: int = 1) -> None:
+def _remove(
+    swapper: Swapper, child: bytes, is_directory: bool, above: int, owner: int, spare: tuple[bytes, int], depth: int = 1
+) -> None:
     if not is_directory:
         status = stat_beneath(above, child)
         if stat.S_ISDIR(status.st_mode):
             raise Raced
         try:
-            take(child, above, *spare, status)
+            swapper.take(child, above, *spare, status)
         except InUse:
             raise Raced from None  # it was opened just now: the next commit finds its path
         return
@@ -61,6 +63,6 @@ def _remove(child: bytes, is_directory: bool, above: int, owner: int, spare: tup
             raise OSError(errno.EBUSY, f"a user's file may wait in its directory {os.fsdecode(child)}")
         if status.st_uid != owner:
             raise OSError(errno.EPERM, "an ignored directory in it belongs to another user")
-        for one, below in list(names_in(rewound(directory))):
-            _remove(one, below, directory, owner, spare, depth + 1)
+        for inner, below in list(names_in(rewound(directory))):
+            _remove(swapper, inner, below, directory, owner, spare, depth + 1)
     os.rmdir(child, dir_fd=above)

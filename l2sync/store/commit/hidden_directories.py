@@ -17,7 +17,7 @@ from l2sync.store.fs.transit import HIDDEN, Transit, is_other_domain
 from l2sync.store.staging.aside import bring_aside
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Keep, put
+from l2sync.store.staging.swap import Keep, Swapper
 
 from .forwarding import MAX_TRANSITS
 from .job import Job
@@ -30,8 +30,11 @@ MAX_DEPTH = 200
 class HiddenDirectories:
     """The new directories of one commit that are pointers. While one is hidden, its path leads to the staging area."""
 
-    def __init__(self, batch: StagedBatch, directories: Directories, outcomes: Outcomes, jobs: Iterable[Job]) -> None:
+    def __init__(
+        self, swapper: Swapper, batch: StagedBatch, directories: Directories, outcomes: Outcomes, jobs: Iterable[Job]
+    ) -> None:
         """``jobs``: parents first, with the status of directories. Empty if the commit has no pointer."""
+        self._swapper = swapper
         self._batch = batch
         self._directories = directories
         self._outcomes = outcomes
@@ -89,12 +92,12 @@ class HiddenDirectories:
         """Give the directory its name, in place of the file ``job.status``. Raises OSError, Raced."""
         staged, area = self._staged[job.path]
         if job.status is None:
-            copy = put(staged, area, name(job.path), directory, None)
+            copy = self._swapper.put(staged, area, name(job.path), directory, None)
         else:
             # The exchange may bring a user's directory here, so this name must not say that it is ours.
             rename_beneath(staged, area, spare := self._batch.fresh_name(), area, RENAME_NOREPLACE)
             try:
-                copy = put(spare, area, name(job.path), directory, job.status, keep)
+                copy = self._swapper.put(spare, area, name(job.path), directory, job.status, keep)
             except Exception:
                 with contextlib.suppress(OSError):
                     bring_aside(self._directories.system(job.path), area, spare, name(job.path))

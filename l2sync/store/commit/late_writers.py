@@ -19,7 +19,7 @@ from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.writers import current_test
 from l2sync.store.staging.deferred_free import DeferredFree
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Keep, Raced, dispose, is_diverted, judge, name_stray
+from l2sync.store.staging.swap import Keep, Raced, Swapper, judge, name_stray
 
 from .job import Job
 from .outcomes import Outcomes
@@ -45,7 +45,8 @@ class LateWriters:
     One that is open or changed then becomes a stray, and its job fails. After a kill, `check_replaced` tests them.
     """
 
-    def __init__(self, batch: StagedBatch, outcomes: Outcomes, freeing: DeferredFree | None) -> None:
+    def __init__(self, swapper: Swapper, batch: StagedBatch, outcomes: Outcomes, freeing: DeferredFree | None) -> None:
+        self._swapper = swapper
         self._batch, self._outcomes, self._freeing = batch, outcomes, freeing
         self._test = current_test()
         self._held: list[_Held] = []
@@ -55,7 +56,12 @@ class LateWriters:
     def holding(self, job: Job, keep: Keep | None) -> Keep | None:
         """Wrap the function that keeps a job's old file, so that it holds the file if necessary."""
         status = job.status
-        if self._test.warning is None or status is None or not stat.S_ISREG(status.st_mode) or is_diverted(status):
+        if (
+            self._test.warning is None
+            or status is None
+            or not stat.S_ISREG(status.st_mode)
+            or self._swapper.is_diverted(status)
+        ):
             return keep
         if len(self._held) >= _MAX_HELD:
             self._release_all()
@@ -114,7 +120,7 @@ class LateWriters:
             judge(one.child, one.area, one.status)
             if not one.guard.is_intact(one.child, one.area):
                 raise Raced
-        dispose(one.child, one.area, one.status, one.keep, self._freeing)
+        self._swapper.dispose(one.child, one.area, one.status, one.keep, self._freeing)
 
     def _make_stray(self, one: _Held, reason: str) -> None:
         self._strays.append((one.job, reason))

@@ -20,7 +20,7 @@ from l2sync.store.index.index import Index, Row
 from l2sync.store.scan.hard_links import shared_key
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Keep, Raced, put_link
+from l2sync.store.staging.swap import Keep, Raced, Swapper
 
 from .in_place import InPlace
 from .job import Job
@@ -39,12 +39,14 @@ class LinkPlan:
 
     def __init__(
         self,
+        swapper: Swapper,
         jobs: Mapping[TreePath, Job],
         index: Index,
         batch: StagedBatch,
         directories: Directories,
         writes: MaskedWrites,
     ) -> None:
+        self._swapper = swapper
         self._writes = writes
         self._jobs = jobs
         self._batch = batch
@@ -111,7 +113,7 @@ class LinkPlan:
         """Put a follower in place of the file ``status``, if `stage` could not link it. Raises OSError, Raced."""
         with self._open_leader(job) as leader:
             watch = partial(self._writes.watch_staged, job)
-            job.inode = put_link(leader, name(job.path), directory, status, keep, watch).st_ino
+            job.inode = self._swapper.put_link(leader, name(job.path), directory, status, keep, watch).st_ino
 
     @contextlib.contextmanager
     def _open_leader(self, job: Job) -> Iterator[FileHandle]:

@@ -27,7 +27,7 @@ from l2sync.store.index.index import Row
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.retired_files import open_retired, retired_name
 from l2sync.store.staging.staging import StagedBatch, StagedFile
-from l2sync.store.staging.swap import Exchanged, finish_taking, is_diverting
+from l2sync.store.staging.swap import Exchanged, Swapper
 
 from .job import Job
 from .masked_writes import MaskedWrites
@@ -65,6 +65,7 @@ class OldFiles:
 
     def __init__(
         self,
+        swapper: Swapper,
         batch: StagedBatch,
         outcomes: Outcomes,
         keeping: Keeping | None,
@@ -72,6 +73,7 @@ class OldFiles:
         new_files: NewFiles,
         writes: MaskedWrites,
     ) -> None:
+        self._swapper = swapper
         self._batch, self._outcomes, self._keeping = batch, outcomes, keeping
         self._enter, self._new_files, self._writes = enter, new_files, writes
         self._edits: list[_Old] = []
@@ -101,7 +103,12 @@ class OldFiles:
         return compared.entries.without({one.path for one in self._edits + self._deletions})
 
     def _is_possible(self) -> bool:
-        return self._batch.beneath.plain and selinux.policy is None and current_test().exact and not is_diverting()
+        return (
+            self._batch.beneath.plain
+            and selinux.policy is None
+            and current_test().exact
+            and not self._swapper.is_diverting
+        )
 
     def replace(self, step: Callable[[Job], object]) -> list[Job]:
         """Put the edits in place. Returns jobs for those that meet anything unusual. ``step`` does a single job."""
@@ -191,5 +198,5 @@ class OldFiles:
             keep = None if keeping is None else keeping.of(job.path, job.entry.host, job.row)
             is_intact = partial(holds, entry=job.entry, xattrs=self._batch.beneath.system(job.path).xattrs)
             ours = Exchanged(fd, 1, staged, is_intact) if fd >= 0 else None
-            finish_taking(spare, self._batch.fd, child, directory, state == MOVED, ours, keep)
+            self._swapper.finish_taking(spare, self._batch.fd, child, directory, state == MOVED, ours, keep)
         self._outcomes.ended.append(job)

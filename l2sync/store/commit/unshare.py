@@ -14,7 +14,7 @@ from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.staging.checked_directories import same_place
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Raced, put, take
+from l2sync.store.staging.swap import Raced, Swapper
 
 from .content_sources import ContentSources
 from .job import Job
@@ -22,7 +22,7 @@ from .link_plan import LinkPlan
 from .outcomes import Outcomes
 
 
-def part(entry: Entry, inode: int, batch: StagedBatch, directories: Directories) -> int:
+def part(swapper: Swapper, entry: Entry, inode: int, batch: StagedBatch, directories: Directories) -> int:
     """Replace the file at the entry's path by a copy of its own. Returns the copy's inode; 0 if its content isn't the
     entry's.
 
@@ -51,7 +51,7 @@ def part(entry: Entry, inode: int, batch: StagedBatch, directories: Directories)
         with FileHandle(file.name, file.area) as held:
             held.give(entry, xattrs)
     batch.sync()  # before the rename, so that a power failure leaves no half file
-    copy = put(file.name, file.area, child, same_place(directory), status)
+    copy = swapper.put(file.name, file.area, child, same_place(directory), status)
     if not same:
         return 0
     return file.inode if copy is None else copy.st_ino
@@ -65,12 +65,14 @@ class SharedInodes:
 
     def __init__(
         self,
+        swapper: Swapper,
         outcomes: Outcomes,
         sources: ContentSources,
         links: LinkPlan,
         batch: StagedBatch,
         directories: Directories,
     ) -> None:
+        self._swapper = swapper
         self._outcomes = outcomes
         self._ended = outcomes.ended
         self._linked = sources.linked
@@ -89,7 +91,7 @@ class SharedInodes:
         shared = job.inode
         self._ended.remove(job)
         try:
-            job.inode = part(job.entry, shared, self._batch, self._directories)
+            job.inode = part(self._swapper, job.entry, shared, self._batch, self._directories)
         except OSError:
             for one in (job, *self._links.followers(job.path)):
                 self._outcomes.attempt(one, lambda one: self._unlink(one, shared))
@@ -108,14 +110,14 @@ class SharedInodes:
                 self._ended.remove(job)
                 self._outcomes.change(job)
             spare, area = self._batch.fresh_name(), self._batch.at(job.path)
-            take(name(job.path), self._directories.holder(job.path), spare, area, status)
+            self._swapper.take(name(job.path), self._directories.holder(job.path), spare, area, status)
 
     def _move_over(self, mate: Job, leader: Job, shared: int) -> None:
         """Link a follower to its leader's new inode."""
         if mate in self._ended:
             self._ended.remove(mate)
         if not leader.inode:
-            part(mate.entry, shared, self._batch, self._directories)
+            part(self._swapper, mate.entry, shared, self._batch, self._directories)
             raise Raced
         status = self._directories.stat(mate.path)
         if status is None or status.st_ino != shared:
@@ -123,6 +125,6 @@ class SharedInodes:
         area, above = self._batch.at(mate.path), same_place(self._directories.holder(mate.path))
         if (staged := self._links.stage(mate)) is None:
             self._links.put_follower(mate, above, status, None)
-        elif (copy := put(staged, area, name(mate.path), above, status)) is not None:
+        elif (copy := self._swapper.put(staged, area, name(mate.path), above, status)) is not None:
             mate.inode = copy.st_ino
         self._ended.append(mate)

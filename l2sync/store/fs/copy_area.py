@@ -13,8 +13,6 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Iterator
-from contextvars import ContextVar
 
 from l2sync.store.private_area import COPIES, COPY_AREA
 
@@ -23,8 +21,6 @@ from .file_handle import keep_private
 from .openat import DIRECTORY, RENAME_NOREPLACE, rename_beneath, stat_beneath
 from .statx import birth_time
 from .tree_root import Beneath, System
-
-_current_tree: ContextVar[Beneath | None] = ContextVar("current_tree", default=None)
 
 
 def folder_name(system: System, directory: int) -> bytes:
@@ -84,20 +80,9 @@ def holder_of_copy(system: System, directory: int, child: bytes, new_aside: bool
     return directory
 
 
-@contextlib.contextmanager
-def rescuing_into(beneath: Beneath) -> Iterator[None]:
-    """Within the block, `rescue_as_copy` follows this tree's setting."""
-    token = _current_tree.set(beneath)
-    try:
-        yield
-    finally:
-        _current_tree.reset(token)
-
-
-def rescue_as_copy(source: bytes, area: int, copy: bytes, directory: int) -> None:
+def rescue_as_copy(beneath: Beneath, source: bytes, area: int, copy: bytes, directory: int) -> None:
     """Make a file that has lost its name in a race the conflict copy ``copy`` of ``directory``. Raises OSError."""
-    beneath = _current_tree.get()
-    if beneath is not None and beneath.copies_aside and not _is_directory(source, area):
+    if beneath.copies_aside and not _is_directory(source, area):
         device = os.fstat(directory).st_dev
         for system in (system for system in beneath.systems if system.device == device):
             with contextlib.suppress(OSError):  # another mount of the same device, or no space for the folder

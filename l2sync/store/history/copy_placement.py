@@ -26,30 +26,32 @@ from l2sync.store.private_area import COPIES, COPY_AREA
 from l2sync.store.root.mounts import View, entered
 from l2sync.store.staging.aside import new_place
 from l2sync.store.staging.checked_directories import same_place
-from l2sync.store.staging.swap import Raced, move, set_aside
+from l2sync.store.staging.swap import Raced, Swapper
 
 
-def place_copies(beneath: Beneath, paths: Iterable[TreePath]) -> None:
+def place_copies(swapper: Swapper, paths: Iterable[TreePath]) -> None:
     """Move the conflict copies among these paths to their place. What fails is tried again by `place_all_copies`."""
+    beneath = swapper.beneath
     if not _uses_area(beneath):
         return
     copies = [path for path in paths if path.find(COPY_MARK) >= 0 and has_copy_name(path)]
     with Directories(beneath) as directories:
         for path in copies:
             with contextlib.suppress(OSError, Raced):
-                _place(beneath, directories.get(parent(path)), path)
+                _place(swapper, directories.get(parent(path)), path)
 
 
-def place_all_copies(beneath: Beneath, index: Index, reported: Iterable[TreePath]) -> None:
+def place_all_copies(swapper: Swapper, index: Index, reported: Iterable[TreePath]) -> None:
     """After a scan of the whole tree, place all copies, and empty the area of those whose directory is gone.
 
     ``reported``: existing paths that the index may not have yet.
     """
+    beneath = swapper.beneath
     beneath.has_unscanned_copy = False
     if not _uses_area(beneath):
         return
     copies = {path for path in (*index.alive_with(COPY_MARK), *reported) if has_copy_name(path)}
-    place_copies(beneath, copies)
+    place_copies(swapper, copies)
     # If a directory is missing, its deletion is held or it has just been renamed. Then no folder is known to be unused.
     with contextlib.suppress(OSError), Directories(beneath) as directories:
         used = {folder_name(beneath.system(above), directories.get(above)) for above in set(map(parent, copies))}
@@ -111,8 +113,9 @@ def _uses_area(beneath: Beneath) -> bool:
     return beneath.copies_aside or any(system.has_copy_area for system in beneath.systems)
 
 
-def _place(beneath: Beneath, directory: int, path: TreePath) -> None:
+def _place(swapper: Swapper, directory: int, path: TreePath) -> None:
     """Move one copy if it is in the wrong place. Its directory keeps its time. Raises OSError, Raced."""
+    beneath = swapper.beneath
     system, child = beneath.system(path), name(path)
     holder = holder_of_copy(system, directory, child)
     if (holder != directory) == beneath.copies_aside:
@@ -121,9 +124,9 @@ def _place(beneath: Beneath, directory: int, path: TreePath) -> None:
     if stat.S_ISDIR(status.st_mode):
         return
     if beneath.copies_aside:
-        set_aside(child, directory, child, make_folder(system, directory), status)
+        swapper.set_aside(child, directory, child, make_folder(system, directory), status)
     else:
-        move(child, holder, child, same_place(directory), None)
+        swapper.move(child, holder, child, same_place(directory), None)
     set_time(directory, before.st_mtime_ns)
 
 

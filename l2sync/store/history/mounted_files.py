@@ -48,7 +48,7 @@ from l2sync.store.staging.retired_files import (
     stamp_of,
     sweep,
 )
-from l2sync.store.staging.swap import PARTIAL, Keep, diverting
+from l2sync.store.staging.swap import PARTIAL, Diversion, Keep
 
 from .kept import AREA as VERSIONS
 from .versions import Versions
@@ -100,15 +100,15 @@ class MountedFiles:
         self._has_holders = WeakKeyDictionary[System, bool]()
 
     @contextlib.contextmanager
-    def replacing(self, beneath: Beneath) -> Iterator[None]:
-        """Within the block, a mounted file that loses a name moves to the quarantine.
+    def replacing(self, beneath: Beneath) -> Iterator[Diversion | None]:
+        """Yield the diversion by which a mounted file that loses a name moves to the quarantine; None if there is none.
 
         That goes for each of its names, since a mount follows the one that it was made from.
         """
         self._refresh(beneath)
         files = {one.inode: one.path for one in self._mounted.values() if one.inode and not one.is_directory}
         if not (files := self._linked | files):
-            yield
+            yield None
             return
 
         def divert(child: bytes, directory: int, keep: Keep | None) -> bool:
@@ -116,8 +116,7 @@ class MountedFiles:
             path = files.get((status.st_dev, status.st_ino))
             return path is not None and self._hold(beneath, path, child, directory, keep)
 
-        with diverting(divert, frozenset(files)):
-            yield
+        yield Diversion(divert, frozenset(files))
         self.check(beneath)
 
     def settle(self, beneath: Beneath, versions: Versions, former: list[tuple[TreePath, Row]]) -> None:

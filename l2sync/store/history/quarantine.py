@@ -22,10 +22,10 @@ from l2sync.store.fs.openat import (
     rename_beneath,
 )
 from l2sync.store.fs.transit import OtherProject, Transit, is_transit, join_project, remove_own, remove_transit
-from l2sync.store.fs.tree_root import Beneath, System
+from l2sync.store.fs.tree_root import System
 from l2sync.store.root.root_guard import pausing
 from l2sync.store.staging.aside import bring_aside, carry, make_directories, new_place, open_directory
-from l2sync.store.staging.swap import put_back
+from l2sync.store.staging.swap import Swapper
 
 _LEAVING = b"leaving"
 
@@ -40,7 +40,7 @@ class Quarantined(NamedTuple):
     left: dict[TreePath, str]
 
 
-def set_aside(beneath: Beneath, paths: Iterable[TreePath]) -> Quarantined:
+def set_aside(swapper: Swapper, paths: Iterable[TreePath]) -> Quarantined:
     """Move what stands at these paths, and all below them, to a new directory.
 
     There is one new directory for each file system. Raises OSError if the whole tree has a problem.
@@ -49,20 +49,20 @@ def set_aside(beneath: Beneath, paths: Iterable[TreePath]) -> Quarantined:
     parts: dict[TreePath, tuple[System, list[TreePath]]] = {}
     for path in paths:
         try:
-            system, rest = beneath.place(path)
+            system, rest = swapper.beneath.place(path)
         except OSError as error:
             done.left[path] = error.strerror or str(error)
         else:
             parts.setdefault(system.top, (system, []))[1].append(TreePath(rest))
     for top, (system, rests) in parts.items():
         prefix = top + b"/" if top else b""
-        place, left = _set_aside(system, rests)
+        place, left = _set_aside(swapper, system, rests)
         done.places.append(prefix + place)
         done.left.update((TreePath(prefix + rest), why) for rest, why in left.items())
     return done
 
 
-def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[TreePath, str]]:
+def _set_aside(swapper: Swapper, beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[TreePath, str]]:
     place, left = new_place(beneath), dict[TreePath, str]()
     wanted = {path for path in paths if path}
     for path in sorted(path for path in wanted if wanted.isdisjoint(ancestors(path))):
@@ -73,7 +73,7 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
                 child = last_name(path)
                 holder = holder_of_copy(beneath, above, child) if has_copy_name(path) else above
                 before = os.fstat(above)
-                _move_unused(child, holder, new)
+                _move_unused(swapper, child, holder, new)
                 with suppress(OSError):  # a scan would take a new time for a user's change of the directory
                     set_time(above, before.st_mtime_ns)
                 for changed in (new, holder) if beneath.is_fuse else ():
@@ -88,36 +88,36 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
     return place, left
 
 
-def _move_unused(child: bytes, directory: int, place: int) -> None:
+def _move_unused(swapper: Swapper, child: bytes, directory: int, place: int) -> None:
     """Move a child to another directory, unless a file at or below it is open for writing. Raises InUse, OSError."""
     check_all_unused(child, directory)
     try:
-        _rename_unused(child, directory, child, place)
+        _rename_unused(swapper, child, directory, child, place)
     except CrossDevice:
-        _copy_unused(child, directory, place)
+        _copy_unused(swapper, child, directory, place)
 
 
-def _rename_unused(child: bytes, directory: int, new: bytes, place: int) -> None:
+def _rename_unused(swapper: Swapper, child: bytes, directory: int, new: bytes, place: int) -> None:
     rename_beneath(child, directory, new, place, RENAME_NOREPLACE)
     try:
         check_all_unused(new, place)
     except InUse:
-        put_back(new, place, child, directory)
+        swapper.put_back(new, place, child, directory)
         raise
 
 
-def _copy_unused(child: bytes, directory: int, place: int) -> None:
+def _copy_unused(swapper: Swapper, child: bytes, directory: int, place: int) -> None:
     """As `_move_unused`, from another rename domain. It leaves the tree first, so that it does so in one step."""
     join_project(child, directory, os.stat(child, dir_fd=directory, follow_symlinks=False))
     with Transit(directory) as transit:
         try:
-            _rename_unused(child, directory, _LEAVING, transit.fd)
+            _rename_unused(swapper, child, directory, _LEAVING, transit.fd)
         except CrossDevice:
             raise OtherProject from None
         try:
             carry(_LEAVING, transit.fd, child, place)
         except OSError:
-            put_back(_LEAVING, transit.fd, child, directory)
+            swapper.put_back(_LEAVING, transit.fd, child, directory)
             raise
 
 

@@ -15,11 +15,10 @@ from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import same_attributes, signature
-from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import Checked, CheckedDirectories, NotAsIndexed
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Keep, Raced, dispose, move, put_back, set_aside
+from l2sync.store.staging.swap import Keep, Raced, Swapper
 
 from .versions import Keeping
 
@@ -52,10 +51,10 @@ class Resolver:
     """
 
     def __init__(
-        self, beneath: Beneath, index: Index, keeping: Keeping | None, author: str, brief: bool = False
+        self, swapper: Swapper, index: Index, keeping: Keeping | None, author: str, brief: bool = False
     ) -> None:
-        self._index = index
-        self._beneath, self._keeping, self._author, self._brief = beneath, keeping, author, brief
+        self._swapper, self._index = swapper, index
+        self._beneath, self._keeping, self._author, self._brief = swapper.beneath, keeping, author, brief
 
     def keep_one(self, path: TreePath, winner: Entry, standing: Entry | None, copies: Sequence[Entry]) -> Settled:
         """Put the winner at the path, and remove all other versions. The winner is the standing version or a copy.
@@ -78,19 +77,22 @@ class Resolver:
                         raise CannotResolve("there is a new file now: see l2sync conflicts -l")
                     _check_owner(directory, expected, seen[winner.path])
                 current = partial(self._current, seen, directories)
-                with _aside(batch, directories, [one for one in copies if one is not winner], current) as others:
+                losers = [copy for copy in copies if copy is not winner]
+                with _aside(self._swapper, batch, directories, losers, current) as others:
                     if winner is not standing:
                         expected = None if standing is None else current(standing)
                         holder = directories.holder(winner.path)
-                        move(name(winner.path), holder, name(path), directory, expected, keep, batch.at(path))
+                        self._swapper.move(
+                            name(winner.path), holder, name(path), directory, expected, keep, batch.at(path)
+                        )
                         done.changed += [path, winner.path]
                 with ExitStack() as undoing:
                     for copy, holder, spare, area in others:
                         try:
-                            dispose(spare, area, seen[copy.path], keep)
+                            self._swapper.dispose(spare, area, seen[copy.path], keep)
                             done.changed.append(copy.path)
                         except OSError:  # it can't be kept, for want of space for instance: it stays a conflict copy
-                            undoing.callback(put_back, spare, area, name(copy.path), holder)
+                            undoing.callback(self._swapper.put_back, spare, area, name(copy.path), holder)
                             done.left += 1
                 os.fsync(directory)
             if self._keeping is not None:
@@ -115,7 +117,7 @@ class Resolver:
         for number in range(1, _MOST_TRIES):
             path = settled_path(copy, number)
             try:
-                move(name(copy), holder, name(path), directory, None)
+                self._swapper.move(name(copy), holder, name(path), directory, None)
             except Raced:
                 continue
             os.fsync(directory)
@@ -163,20 +165,24 @@ class Resolver:
 
 @contextmanager
 def _aside(
-    batch: StagedBatch, directories: Directories, copies: Iterable[Entry], current: Callable[[Entry], os.stat_result]
+    swapper: Swapper,
+    batch: StagedBatch,
+    directories: Directories,
+    copies: Iterable[Entry],
+    current: Callable[[Entry], os.stat_result],
 ) -> Iterator[list[tuple[Entry, int, bytes, int]]]:
     """Move the copies to the staging area. They are moved back if that or the body fails."""
     moved: list[tuple[Entry, int, bytes, int]] = []
     try:
         for copy in copies:
             holder, spare, area = directories.holder(copy.path), batch.fresh_name(), batch.at(copy.path)
-            set_aside(name(copy.path), holder, spare, area, current(copy))
+            swapper.set_aside(name(copy.path), holder, spare, area, current(copy))
             moved.append((copy, holder, spare, area))
         yield moved
     except BaseException:
         with ExitStack() as undoing:  # an error at one must not leave the others to be removed
             for copy, holder, spare, area in moved:
-                undoing.callback(put_back, spare, area, name(copy.path), holder)
+                undoing.callback(swapper.put_back, spare, area, name(copy.path), holder)
         raise
 
 

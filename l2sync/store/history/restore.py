@@ -35,7 +35,7 @@ from l2sync.store.root.privileges import Privileges
 from l2sync.store.root.root_guard import pausing
 from l2sync.store.staging.checked_directories import directory_name
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Raced, put
+from l2sync.store.staging.swap import Raced, Swapper
 
 from .ancestor_records import read_record
 from .deletion_run import DeletionRun
@@ -117,7 +117,7 @@ def _taken_with(deleted_ns: int, gone: list[Kept]) -> list[Kept]:
 
 
 def restore(
-    beneath: Beneath,
+    swapper: Swapper,
     index: Index,
     keeping: Keeping,
     versions: Sequence[Kept],
@@ -130,11 +130,12 @@ def restore(
     ``as_deleted``: they get no rights that their tombstones lack, since this host may have missed a chmod or chown.
     Raises OSError if the whole tree has a problem.
     """
+    beneath = swapper.beneath
     batch, result = StagedBatch(beneath, _LABEL), RestoreResult()
     try:
         with Directories(beneath, fixed=True) as directories:
-            above = RestoreDirectories(batch, index, directories, trust, versions, as_deleted)
-            restorer = _Restorer(keeping, batch, directories, above, trust, absent, index.owners)
+            above = RestoreDirectories(swapper, batch, index, directories, trust, versions, as_deleted)
+            restorer = _Restorer(swapper, keeping, batch, directories, above, trust, absent, index.owners)
             for kept in versions:
                 try:
                     restorer.bring_back(kept, index.entry(kept.path) if as_deleted else None, result)
@@ -152,19 +153,20 @@ def restore(
 
 
 def restore_missing(
-    beneath: Beneath, index: Index, keeping: Keeping, paths: Iterable[TreePath], trust: Privileges, absent: Absent
+    swapper: Swapper, index: Index, keeping: Keeping, paths: Iterable[TreePath], trust: Privileges, absent: Absent
 ) -> tuple[RestoreResult, list[TreePath]]:
     """Restore the deleted version of each of these paths at which nothing stands.
 
     Returns the result, and the paths that are still missing. Raises OSError as `restore` does.
     """
+    beneath = swapper.beneath
     with Directories(beneath) as directories:
         gone = {path for path in paths if directories.stat(path) is None}
     newest = dict[TreePath, Kept]()
     for kept in sorted(kept_versions(beneath, directories=True), key=lambda kept: -kept.kept_ns):
         if kept.path in gone and kept.path not in newest and _was_deleted(kept, index, beneath):
             newest[kept.path] = kept
-    result = restore(beneath, index, keeping, [newest[path] for path in sorted(newest)], trust, absent, True)
+    result = restore(swapper, index, keeping, [newest[path] for path in sorted(newest)], trust, absent, True)
     return result, sorted((gone - newest.keys()) | result.failed.keys())
 
 
@@ -186,6 +188,7 @@ def _was_deleted(kept: Kept, index: Index, beneath: Beneath) -> bool:
 class _Restorer:
     def __init__(
         self,
+        swapper: Swapper,
         keeping: Keeping,
         batch: StagedBatch,
         directories: Directories,
@@ -194,6 +197,7 @@ class _Restorer:
         absent: Absent,
         owners: OwnerMap,
     ) -> None:
+        self._swapper = swapper
         self._beneath, self._keeping, self._trust, self._absent = batch.beneath, keeping, trust, absent
         self._batch, self._directories, self._above, self._owners = batch, directories, above, owners
 
@@ -228,7 +232,7 @@ class _Restorer:
             staged = self._copy(_for_owner(entry) if doubt else entry, kept.id, place)
         try:
             area, keep = self._batch.at(kept.path), self._keeping.of(kept.path, _LABEL)
-            put(staged, area, name(kept.path), directory, standing, keep)
+            self._swapper.put(staged, area, name(kept.path), directory, standing, keep)
         except Raced:
             raise CannotRestore("it is being changed at this moment: try again") from None
         os.fsync(directory)

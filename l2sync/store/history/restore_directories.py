@@ -24,7 +24,7 @@ from l2sync.store.index.index import Index
 from l2sync.store.root.privileges import Privileges
 from l2sync.store.staging.checked_directories import CheckedDirectories, directory_name, indexed_access
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Raced, put
+from l2sync.store.staging.swap import Raced, Swapper
 
 from .ancestor_records import read_record
 from .exposure import agent_only, lets_more_through
@@ -54,6 +54,7 @@ class RestoreDirectories:
 
     def __init__(
         self,
+        swapper: Swapper,
         batch: StagedBatch,
         index: Index,
         directories: Directories,
@@ -62,6 +63,7 @@ class RestoreDirectories:
         as_deleted: bool,
     ) -> None:
         """``as_deleted``: a directory gets no rights that its tombstone lacks."""
+        self._swapper = swapper
         self._as_deleted = as_deleted
         self._batch, self._beneath, self._index = batch, batch.beneath, index
         self._directories, self._trust = directories, trust
@@ -160,7 +162,7 @@ class RestoreDirectories:
         staged, area = self._batch.fresh_name(), self._batch.at(path)
         made = make(level.missing, staged, area, self._beneath.system(path).xattrs)
         try:
-            made = put(staged, area, name(path), above, None) or made
+            made = self._swapper.put(staged, area, name(path), above, None) or made
         except Raced:
             raise CannotRestore(f"something else was just made at {directory_name(path)}: try again") from None
         self._directories.hold(path, made)

@@ -60,7 +60,6 @@ from l2sync.store.staging.retired_files import (
     is_mounted,
     outdated_stamp,
     retire,
-    retiring_into,
     stamp_of,
     sweep,
 )
@@ -211,8 +210,7 @@ class Versions:
         with contextlib.suppress(OSError), Directories(beneath) as directories:
             directory = directories.get(parent(place))
             if place in self._unsettled:
-                with retiring_into(beneath):
-                    retire(name(place), directory, self._unsettled[place])
+                retire(beneath, name(place), directory, self._unsettled[place])
                 del self._unsettled[place]
             else:
                 (os.rmdir if kind is Kind.DIR else os.unlink)(name(place), dir_fd=directory)

@@ -15,22 +15,21 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.timestamp_granularity import flag_if_racy
-from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.versions import Versions, lying_aside
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.checked_directories import CheckedDirectories
-from l2sync.store.staging.swap import DISPLACED, put_back
+from l2sync.store.staging.swap import DISPLACED, Swapper
 
 from .finish_half_done import Finishing
 
 
-def return_displaced(index: Index, beneath: Beneath) -> set[TreePath]:
+def return_displaced(index: Index, swapper: Swapper) -> set[TreePath]:
     """Put files back whose successors had not got their paths yet, which a scan would take for deletions.
 
     Returns their directories. Never raises OSError.
     """
-    touched = set[TreePath]()
+    beneath, touched = swapper.beneath, set[TreePath]()
     for system, batch, child, sig in lying_aside(beneath):
         if not child.startswith(DISPLACED):
             continue
@@ -39,17 +38,20 @@ def return_displaced(index: Index, beneath: Beneath) -> set[TreePath]:
         with contextlib.suppress(OSError), Directories(beneath, fixed=True) as directories:
             if (path := next((path for path in paths if directories.stat(path) is None), None)) is not None:
                 with opened(system.open(STAGING_AREA + b"/" + batch, DIRECTORY)) as area:
-                    put_back(child, area, name(path), CheckedDirectories(directories, index.row).enter_for(path))
+                    swapper.put_back(
+                        child, area, name(path), CheckedDirectories(directories, index.row).enter_for(path)
+                    )
                 touched.add(parent(path))
     return touched
 
 
-def give_back(index: Index, beneath: Beneath, versions: Versions) -> None:
+def give_back(index: Index, swapper: Swapper, versions: Versions) -> None:
     """Put files back that a commit was not meant to replace. Never raises OSError.
 
     A user had saved such a file while the commit exchanged it, and the agent was killed before it saw that. A file
     whose old place is taken becomes a kept version, even if no versions are kept.
     """
+    beneath = swapper.beneath
     aside = {without_ctime(sig): (system, batch, child) for system, batch, child, sig in lying_aside(beneath)}
     if not aside:
         return
@@ -71,14 +73,14 @@ def give_back(index: Index, beneath: Beneath, versions: Versions) -> None:
                 if child.startswith(DISPLACED) and directories.stat(path) is not None:
                     continue  # a command has replaced it
                 try:
-                    put_back(child, area, name(path), checked.enter_for(path))
+                    swapper.put_back(child, area, name(path), checked.enter_for(path))
                 except OSError:  # also if a directory above is not as indexed
                     keeping.move(child, area, path, "")
         keeping.sync()
 
 
 def adopt(
-    index: Index, beneath: Beneath, batches: Collection[str] | None = None, touched: Collection[TreePath] = ()
+    index: Index, swapper: Swapper, batches: Collection[str] | None = None, touched: Collection[TreePath] = ()
 ) -> list[Entry]:
     """Record the journaled entries that stand on disk but not in the index. Returns them.
 
@@ -87,10 +89,10 @@ def adopt(
     directories whose time the commit has changed.
     """
     adopted: dict[TreePath, tuple[Entry, bytes]] = {}
-    started = time.time_ns()
+    beneath, started = swapper.beneath, time.time_ns()
     with Directories(beneath, fixed=True) as directories:
         journaled = index.journal.entries(batches)
-        finishing = Finishing(journaled, index, beneath, directories)
+        finishing = Finishing(journaled, index, swapper, directories)
         finishing.run()
         for entry in journaled:
             try:

@@ -33,12 +33,11 @@ from l2sync.store.fs.stat import (
     signed_mtime,
     without_ctime,
 )
-from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import Attributes, Xattrs, access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Raced, take
+from l2sync.store.staging.swap import Raced, Swapper
 
 _LABEL = "ending"
 
@@ -46,8 +45,8 @@ _LABEL = "ending"
 class Finishing:
     """Finishes the journaled entries that are half done."""
 
-    def __init__(self, journaled: Iterable[Entry], index: Index, beneath: Beneath, directories: Directories) -> None:
-        self._beneath = beneath
+    def __init__(self, journaled: Iterable[Entry], index: Index, swapper: Swapper, directories: Directories) -> None:
+        self._swapper, self._beneath = swapper, swapper.beneath
         self._directories = directories
         self._entries: dict[TreePath, Entry] = {}
         for entry in journaled:
@@ -101,10 +100,10 @@ class Finishing:
             return
         if entry.deleted:
             batch, directory = self._aside(), self._directories.holder(entry.path)
-            take(name(entry.path), directory, batch.fresh_name(), batch.at(entry.path), status)
+            self._swapper.take(name(entry.path), directory, batch.fresh_name(), batch.at(entry.path), status)
         else:
             for taker in takers:
-                part(self._entries[taker], status.st_ino, self._aside(), self._directories)
+                part(self._swapper, self._entries[taker], status.st_ino, self._aside(), self._directories)
 
     @cached_property
     def _names_by_inode(self) -> dict[int, list[TreePath]]:

@@ -8,6 +8,7 @@ from l2sync.modtree import Entry
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.versions import Versions
 from l2sync.store.index.index import Index
+from l2sync.store.staging.swap import Swapper
 
 from .adopt import adopt, give_back, return_displaced
 from .strays import check_replaced, rescue
@@ -27,17 +28,17 @@ class InterruptedCommits:
         """
         self._adopted: list[Entry] = []
 
-    def recover(self, beneath: Beneath) -> set[str]:
+    def recover(self, swapper: Swapper) -> set[str]:
         """Finish or adopt what a crash interrupted, as soon as the tree can be used (decision 27).
 
         Returns the labels of the batches whose staged files must be left alone.
         """
         self._index.journal.keep()
-        touched = return_displaced(self._index, beneath)
-        give_back(self._index, beneath, self._versions)
-        left = self.rescue(beneath)
-        touched |= clear_transits(self._index, beneath, self._versions)
-        self._adopted += adopt(self._index, beneath, touched=touched)
+        touched = return_displaced(self._index, swapper)
+        give_back(self._index, swapper, self._versions)
+        left = self.rescue(swapper.beneath)
+        touched |= clear_transits(self._index, swapper.beneath, self._versions)
+        self._adopted += adopt(self._index, swapper, touched=touched)
         return left
 
     def rescue(self, beneath: Beneath, busy: Collection[str] = ()) -> set[str]:
@@ -50,12 +51,12 @@ class InterruptedCommits:
         self._versions.salvage(beneath, self._index, replaced)
         return rescue(self._index, beneath, replaced, busy)
 
-    def adopt(self, beneath: Beneath) -> None:
+    def adopt(self, swapper: Swapper) -> None:
         """Adopt what interrupted commits have put in place, because a scan would take it for a user's changes (decision
         82).
         """
         if self.journals:
-            self._adopted += adopt(self._index, beneath, self.journals)
+            self._adopted += adopt(self._index, swapper, self.journals)
             self.journals.clear()
 
     def take_adopted(self) -> tuple[Entry, ...]:

@@ -92,7 +92,7 @@ def rescue(index: Index, beneath: Beneath, replaced: Collection[bytes], busy: Co
                     if not _is_ours(child, area, times, replaced, system):
                         bring_aside(system, area, child, name(names[child]) if child in names else child)
                     elif without_ctime(signature(status)) in replaced:
-                        retire(child, area, stamp_of(status))
+                        retire(beneath, child, area, stamp_of(status))
         except OSError:
             left.add(label)
     return left

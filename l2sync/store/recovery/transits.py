@@ -38,14 +38,21 @@ def clear_transits(index: Index, beneath: Beneath, versions: Versions) -> set[Tr
                     if child.startswith(PREFIX):
                         found.add(path)
                         system = beneath.system(path)
-                        clear_transit(system, child, directory, partial(_dispose, index, system, replaced, keeping))
+                        dispose = partial(_dispose, index, beneath, system, replaced, keeping)
+                        clear_transit(system, child, directory, dispose)
         if keeping is not None:
             keeping.sync()
     return found
 
 
 def _dispose(
-    index: Index, system: System, replaced: Mapping[bytes, Entry], keeping: Keeping | None, child: bytes, transit: int
+    index: Index,
+    beneath: Beneath,
+    system: System,
+    replaced: Mapping[bytes, Entry],
+    keeping: Keeping | None,
+    child: bytes,
+    transit: int,
 ) -> bool:
     """Keep or remove a file that the commit was meant to replace. Returns False for any other. Raises OSError."""
     check_all_unused(child, transit)  # first: its writer may yet change it
@@ -56,5 +63,5 @@ def _dispose(
     if old is None or (old.kind is Kind.FILE and not holds(child, transit, old, system.xattrs)):
         return False
     if keeping is None or not keeping.move(child, transit, entry.path, entry.host):
-        retire(child, transit, stamp_of(status))
+        retire(beneath, child, transit, stamp_of(status))
     return True

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Set
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import suppress
 from functools import partial
 
 from l2sync.modtree import ROOT, Kind, TreePath, name
@@ -18,7 +18,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import as_racy, is_regular, signature, signed_size, without_ctime
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
-from l2sync.store.staging.swap import checking_content
+from l2sync.store.staging.swap import CheckContent
 
 from .reported_paths import ReportedPaths
 
@@ -90,9 +90,9 @@ def _has_content(child: bytes, directory: int, row: Row, system: System) -> bool
     return read is not None and read.chunks == row.entry().chunks
 
 
-def comparing_old_files(beneath: Beneath, index: Index) -> AbstractContextManager[None]:
-    """A block in which a file loses a name only if it has the content that its signature stands for."""
-    return checking_content(partial(_is_as_indexed, beneath, index)) if _hides_writes(beneath) else nullcontext()
+def content_check(beneath: Beneath, index: Index) -> CheckContent | None:
+    """The check that a file has the content that its signature stands for; None if the tree's files need none."""
+    return partial(_is_as_indexed, beneath, index) if _hides_writes(beneath) else None
 
 
 def _is_as_indexed(beneath: Beneath, index: Index, child: bytes, directory: int, status: os.stat_result) -> bool:

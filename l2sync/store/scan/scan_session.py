@@ -30,6 +30,7 @@ from l2sync.store.index.index_rows import SignedEntries
 from l2sync.store.root.mounts import Mounts
 from l2sync.store.root.root_guard import RootGuard
 from l2sync.store.samba_acls import recheck_samba_acls
+from l2sync.store.staging.swap import Swapper
 
 from . import rewrite_limit
 from .conclusions import PASSING
@@ -37,6 +38,7 @@ from .file_hasher import FileHasher, Hashing
 from .file_identities import FileIdentities
 from .incremental_scan import IncrementalScan
 from .inode_spaces import recheck_old_links
+from .mapped_writes import content_check
 from .old_names import OldNames
 from .open_files import OpenFiles, logs_after
 from .renamed_directories import RenamedDirectories
@@ -160,7 +162,7 @@ class ScanSession:
         self._report_gone(None, found, beneath)
         report = self._recorded(beneath, request, None, found)
         self._index.set_blind(blind)
-        place_all_copies(beneath, self._index, self.seen.alive())
+        place_all_copies(Swapper(beneath, content_check(beneath, self._index)), self._index, self.seen.alive())
         return report
 
     def _first_part(self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath], settle_ns: int) -> ScanReport:
@@ -401,7 +403,7 @@ class ScanSession:
         for path in found.transits:
             with contextlib.suppress(OSError), Directories(beneath) as directories:
                 clear_transit(beneath.system(path), name(path), directories.holder(path))
-        place_copies(beneath, found.signatures)
+        place_copies(Swapper(beneath, content_check(beneath, self._index)), found.signatures)
         if files := packed_files(found):
             sync_tree(beneath, chain(files, (seen.path for seen in fresh)))
         else:

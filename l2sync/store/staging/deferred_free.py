@@ -11,6 +11,7 @@ import os
 from collections.abc import Callable
 
 from l2sync.store.fs.descriptor import close_in_background
+from l2sync.store.fs.tree_root import Beneath
 
 from .retired_files import is_final, retire, stamp_of
 
@@ -36,11 +37,11 @@ class DeferredFree:
         """Whether there is anything to be freed."""
         return bool(self._held)
 
-    def remove(self, child: bytes, directory: int, status: os.stat_result) -> None:
+    def remove(self, beneath: Beneath, child: bytes, directory: int, status: os.stat_result) -> None:
         """Remove a file or link from an open directory. ``status``: what stat shows of it. Raises OSError."""
         # Only a large file's space is worth a reading of the mount tables of its own.
         if status.st_size < LARGE or status.st_nlink > 1 or not is_final(child, directory, stamp_of(status)):
-            retire(child, directory, stamp_of(status))
+            retire(beneath, child, directory, stamp_of(status))
             return
         if self._recycle(child, directory, status):
             return

@@ -12,8 +12,7 @@ import os
 import re
 import secrets
 import stat
-from collections.abc import Callable, Iterator
-from contextvars import ContextVar
+from collections.abc import Callable
 from functools import cached_property
 from typing import TypeAlias
 
@@ -36,7 +35,6 @@ IsIntact: TypeAlias = Callable[[bytes, bytes, int, Stamp], bool | None]
 HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)(?:-([0-9a-f]{32}))?")
 """The name of a rescued file's directory in the quarantine, with its stamp and, if it could be read, its digest."""
 _NAME = re.compile(rb"retired-(\d+)-(\d+)-(\d+)-(-?\d+)-[0-9a-f]+")
-_current = ContextVar[Beneath | None]("retiring", default=None)
 
 
 class Mounted(OSError):
@@ -119,21 +117,11 @@ def _place(child: bytes, directory: int) -> bytes:
     return os.readlink(b"/proc/self/fd/%d" % directory) + b"/" + child
 
 
-@contextlib.contextmanager
-def retiring_into(beneath: Beneath) -> Iterator[None]:
-    """Within the block, `retire` uses this tree's private directories."""
-    token = _current.set(beneath)
-    try:
-        yield
-    finally:
-        _current.reset(token)
-
-
-def retire(child: bytes, directory: int, stamp: Stamp) -> None:
+def retire(beneath: Beneath, child: bytes, directory: int, stamp: Stamp) -> None:
     """Use this instead of unlink(2) for what has been in the tree. Raises Mounted, OSError; then it is still there."""
-    status, beneath = os.lstat(child, dir_fd=directory), _current.get()
+    status = os.lstat(child, dir_fd=directory)
     if stat.S_ISREG(status.st_mode):
-        for system in () if beneath is None else beneath.systems:
+        for system in beneath.systems:
             with contextlib.suppress(OSError):  # another rename domain, or no space for the name
                 _move(system, child, directory, status, stamp)
                 return

@@ -228,7 +228,7 @@ def test_recovery_opens_no_directory_whose_files_are_outdated(pair, monkeypatch,
     (a.root / "D/new").touch()
     entries = a.scan()
     with monkeypatch.context() as patch, pytest.raises(Crash):
-        patch.setattr(applier, "take", Mock(side_effect=Crash))
+        patch.setattr(applier.Swapper, "take", Mock(side_effect=Crash))
         patch.setattr(applier.Applier, "place", Mock(side_effect=Crash))
         b.receive(a, entries)
     b.reopen()
@@ -278,7 +278,7 @@ def test_a_crash_before_an_opening_spreads_no_permissions_that_nobody_set(pair, 
     give(a.root / "D/S", 0, *below)
     if deletes:
         (a.root / "D/S/f").unlink()
-    crash(monkeypatch, a, b, entries := a.scan(), *((applier, "take") if deletes else ()))
+    crash(monkeypatch, a, b, entries := a.scan(), *((applier.Swapper, "take") if deletes else ()))
     b.reopen()
     assert not b.scan()
     assert not b.receive(a, entries).failed and not differences(a, b)

@@ -381,7 +381,7 @@ def test_between_the_removals_of_two_hard_links(pair, monkeypatch):
     b.mirror(a)
     for path in "other", "d/f3":
         (a.root / path).unlink()
-    once_after(monkeypatch, applier, "take", lambda: overwrite(b.root / "d/f3"))
+    once_after(monkeypatch, swap.Swapper, "take", lambda: overwrite(b.root / "d/f3"))
     assert VICTIM in b.mirror(a).changed
     assert (b.root / "d/f3").read_text() == "NEW f3"
 

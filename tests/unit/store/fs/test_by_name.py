@@ -119,13 +119,13 @@ def test_every_file_enters_a_tree_through_one_check() -> None:
     """mypy lets only a `Checked` descriptor into the functions of `swap` that give a file its name."""
 
     def calling(called: str) -> set[str]:
-        return {module.stem for module in MODULES if re.search(rf"(?<![\w.]){called}(\(|, spare)", module.read_text())}
+        return {module.stem for module in MODULES if re.search(rf"(?<!\w){called}(\(|, spare)", module.read_text())}
 
     assert calling("Checked") == {"checked_directories"}
     # These leave a file in the directory that has it, or undo a move out of it.
     assert calling("same_place") == {"checked_directories", "swap", "unshare", "copy_placement"}
     assert calling("put_back") == {"swap", "quarantine", "resolve_conflict", "adopt"}
-    for function in (swap.put, swap.move, swap.put_link):
+    for function in (swap.Swapper.put, swap.Swapper.move, swap.Swapper.put_link):
         assert function.__annotations__["directory"] == "Checked"
 
 

@@ -19,7 +19,7 @@ from l2sync.modtree import Entry, TreePath, copy_of, has_copy_name, settled_path
 from l2sync.node.tree.conflict_copies import conflicts_in
 from l2sync.schema.named import Named
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.staging.swap import put_back
+from l2sync.store.staging.swap import Swapper
 from tests.rig.replica import Replica, differences
 
 Make = Callable[..., Replica]
@@ -188,7 +188,7 @@ def test_a_file_that_loses_its_name_in_a_race_is_never_visible(replica: Make, tm
         opened(os.open(tmp_path, os.O_RDONLY)) as area,
         opened(os.open(host.root / "sites", os.O_RDONLY)) as directory,
     ):
-        put_back(b"saved", area, b"site", directory)
+        Swapper(host.store.guard.check(), None).put_back(b"saved", area, b"site", directory)
     assert visible(host) == []
     assert [has_copy_name(entry.path) for entry in host.scan(SITE)] == [True]
 

@@ -11,8 +11,7 @@ import pytest
 
 from l2sync.modtree import Entry, TreePath, name
 from l2sync.store import CannotResolve
-from l2sync.store.history import resolve_conflict
-from l2sync.store.staging.swap import set_aside
+from l2sync.store.staging.swap import Swapper
 from tests.rig.replica import Replica
 
 FILE = TreePath(b"d/notes.txt")
@@ -83,12 +82,14 @@ def test_where_one_changes_at_the_last_moment_none_is_lost(
     a.scan()
     before = contents(a) | {"notes.conflict-web4-20260101-000000.txt": b"saved now"}
 
-    def late(child: bytes, *more: Any) -> None:
+    set_aside = Swapper.set_aside
+
+    def late(swapper: Swapper, child: bytes, *more: Any) -> None:
         if child == name(third):
             (a.root / third.decode()).write_bytes(b"saved now")
-        set_aside(child, *more)
+        set_aside(swapper, child, *more)
 
-    monkeypatch.setattr(resolve_conflict, "set_aside", late)
+    monkeypatch.setattr(Swapper, "set_aside", late)
     # When one version is to stand alone
     copies = [a.entries[path] for path in (ONE, OTHER, third)]
     with pytest.raises(CannotResolve, match="being changed"):
@@ -99,11 +100,14 @@ def test_where_one_changes_at_the_last_moment_none_is_lost(
 
 def test_a_version_that_cannot_be_kept_stays_a_copy(replica: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     a = in_conflict(replica)
+    dispose = Swapper.dispose
 
-    def full(*_: Any) -> None:
-        raise OSError(errno.ENOSPC, "full")
+    def full(swapper: Swapper, child: bytes, *more: Any) -> None:
+        if child != name(ONE):  # the replaced file has the winner's name
+            raise OSError(errno.ENOSPC, "full")
+        dispose(swapper, child, *more)
 
-    monkeypatch.setattr(resolve_conflict, "dispose", full)
+    monkeypatch.setattr(Swapper, "dispose", full)
     done = a.store.history.keep_one(FILE, a.entries[ONE], a.entries[FILE], [a.entries[ONE], a.entries[OTHER]])
     assert contents(a) == {"notes.txt": bytes(ONE), OTHER.decode().removeprefix("d/"): bytes(OTHER)}
     assert done.left == 1 and OTHER not in done.changed
