@@ -14,6 +14,7 @@ from .fs.writers import WriterTest
 from .history.mounted_files import MountedFiles
 from .ignore.matcher import IgnoredDirectories
 from .index.index import Index
+from .recovery.upgrade_from_030 import UpgradeFrom030
 from .root.mounts import Mounts
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
@@ -36,6 +37,7 @@ class TreeAccess:
         batches: Batches,
         copies_aside: bool,
         writers: WriterTest,
+        upgrade: UpgradeFrom030,
     ) -> None:
         self._index = index
         self._guard = guard
@@ -45,6 +47,7 @@ class TreeAccess:
         self._batches = batches
         self._copies_aside = copies_aside
         self._writers = writers
+        self._upgrade = upgrade
         self.mounted = MountedFiles(index)
         self._recovered = False
         self._index_failed = False
@@ -100,6 +103,7 @@ class TreeAccess:
         try:
             self._trust.look(beneath)
             self._ignored.hide(frozenset(TreePath(top + b"/" + PRIVATE) for top in self._mounts.view.crossed))
+            self._upgrade.migrate(beneath)
             if self._mounts.fresh:
                 self._batches.clean(beneath, self._mounts.fresh)
             with self._writers.operation(beneath):

@@ -39,6 +39,7 @@ from .index.positions import drop_positions
 from .index.undo_log import RowKind
 from .live_databases import LiveDatabases
 from .options import TreeOptions, exclude_of
+from .recovery.upgrade_from_030 import UpgradeFrom030
 from .root.ballast import SIZE as BALLAST_SIZE
 from .root.ballast import restore_ballast
 from .root.marker import MARKER, hide_from_git
@@ -105,6 +106,7 @@ class TreeStore:
 
         Every operation that writes frees them first (decision 46).
         """
+        self._upgrade = UpgradeFrom030(index, self.ignored)
         guard.subscribe(self._relieve, self._distrust)
         self._databases = LiveDatabases(index, self.ignore_rules)
         self._access = TreeAccess(
@@ -116,6 +118,7 @@ class TreeStore:
             self._batches,
             options.copies_aside,
             self.open_files.writers,
+            self._upgrade,
         )
         self.history = TreeHistory(self._access, index, guard.root, self._versions, self.trust, node_name)
         """Kept versions and conflicts, for those who bring them back and settle them."""
@@ -163,6 +166,7 @@ class TreeStore:
 
     def _relieve(self, beneath: Beneath) -> None:
         """The file system is full: free what is kept only for a while."""
+        self._upgrade.migrate(beneath)
         sweep(beneath)
         self._batches.reservations.free_caches(beneath, self.room[1], BALLAST_SIZE)
         self._batches.spares.clear()
@@ -239,6 +243,7 @@ class TreeStore:
         try:
             with self._access.index_errors():
                 beneath = self._access.check()
+                self._upgrade.migrate(beneath)
                 self._batches.spares.expire(beneath)
                 if self._versions.expired(time.time_ns()):
                     self._versions.thin(beneath, time.time_ns())
@@ -255,18 +260,22 @@ class TreeStore:
                 with self.open_files.writers.operation(beneath):
                     self._databases.check(beneath)
                     if not self._mounts.view.crossed:
-                        self._access.mounted.settle(beneath, self._versions, self._batches.former)
+                        self._settle_old_files(beneath)
                 if self._mounts.view.crossed:
                     with self._access.trusted() as beneath:  # entering the tree opens its other file systems
                         for system in beneath.systems[1:]:
                             with suppress(OSError):
                                 restore_ballast(system, usable_space(os.fstatvfs(system.fd)))
-                        self._access.mounted.settle(beneath, self._versions, self._batches.former)
+                        self._settle_old_files(beneath)
         except Paused as paused:
             self.hashing.clear()  # its descriptors would keep the file system from being unmounted
             self.held = paused.held
             return paused.reason
         return None
+
+    def _settle_old_files(self, beneath: Beneath) -> None:
+        self._access.mounted.settle(beneath, self._versions, self._batches.former)
+        self._upgrade.recheck(beneath)
 
     @property
     def paused_until(self) -> int | None:
@@ -410,7 +419,7 @@ class TreeStore:
     @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the tree as a whole. Any thread."""
-        notes = self.notes + self.options.warnings + self._access.notes
+        notes = self.notes + self.options.warnings + self._access.notes + self._upgrade.warnings
         rights = self._batches.confinements.warnings + self._batches.restricted.warnings
         return notes + self.ignore_rules.warnings + self._databases.warnings + rights
 

@@ -37,8 +37,13 @@ def carry(child: bytes, directory: int, wanted: bytes, place: int) -> None:
 
 def bring_aside(system: System, directory: int, child: bytes, wanted: bytes) -> None:
     """Move one child of an open directory to a new place, under the name ``wanted``. Raises OSError."""
-    with open_directory(system, new_place(system)) as new:
-        carry(child, directory, wanted, new)
+    place = new_place(system)
+    try:
+        with open_directory(system, place) as new:
+            carry(child, directory, wanted, new)
+    except Mounted:  # each scan tries again
+        os.rmdir(place.removeprefix(PRIVATE + b"/"), dir_fd=system.private)
+        raise
 
 
 def open_directory(system: System, path: bytes) -> AbstractContextManager[int]:

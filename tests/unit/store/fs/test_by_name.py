@@ -42,9 +42,10 @@ NAMES_IN = {
     "old_files": {"take_files"},  # as swap
     "expendable": {"rmdir"},  # in directories whose owner could remove it himself
     "directories": {"rmdir"},  # takes what is empty only
+    "upgrade_from_030": {"rename_beneath", "link", "unlink", "rmdir"},  # in private directories; an annex, when open
     "deferred_free": {"unlink"},  # what placing has judged, in our own area
     "quarantine": {"rename_beneath"},  # an administrator's: all that stands there, whatever it is
-    "aside": {"rename_beneath", "mkdir"},  # within the private directory, or out of a transit directory
+    "aside": {"rename_beneath", "mkdir", "rmdir"},  # within the private directory, or out of a transit directory
     "copy_area": {"rename_beneath", "mkdir"},  # from our own area, to free names only; folders in the copy area
     "hidden_directories": {"rename_beneath", "rmtree"},  # in our own area, under a name that no exchange has used
     "lease_probe": {"unlink"},  # a random name that it has just made
