@@ -104,28 +104,38 @@ def test_an_agent_that_has_no_way_to_test_warns_everywhere(cluster: Callable[[in
         assert a.ask("status", "--check").returncode == 0
 
 
+HIDEPID = """mount -t proc -o hidepid=%s,gid=12345 proc /proc; shift
+setpriv --bounding-set=-sys_ptrace "$@"; exit"""
+
+
 @pytest.mark.parametrize(
     ("namespaces", "setup", "warning"),
     [
         ([], 'mount --bind "$0/volume" "$1"', None),
         (["--pid", "--fork", "--mount-proc"], 'mount -t tmpfs tmpfs "$1"', None),
         (["--pid", "--fork", "--mount-proc"], 'mount --bind "$0/volume" "$1"', "hostPID"),
+        (["--pid", "--fork"], HIDEPID % "invisible", "hidepid"),
+        (["--pid", "--fork"], HIDEPID % "noaccess", "hidepid"),
     ],
-    ids=["host's processes", "own file system", "volume"],
+    ids=["host's processes", "own file system", "volume", "invisible processes", "inaccessible processes"],
 )
-def test_an_agent_that_cannot_see_all_mounts_warns(
+def test_an_agent_that_cannot_see_all_mounts_warns_once(
     cluster: Callable[[int], Cluster], namespaces: list[str], setup: str, warning: str | None
 ) -> None:
     (agent,) = cluster(1).agents
     (agent.place / "volume").mkdir()
     inside = ["unshare", "--mount", *namespaces, "sh", "-ec", f'{setup}; shift; exec "$@"', agent.place, agent.tree]
     l2sync = [*inside, sys.executable, "-m", "l2sync.cli"]
+    (second := agent.place / "second").mkdir()
+    with open(agent.config, "a") as config:
+        config.write(f'\n[[tree]]\nname = "second"\npath = "{second}"\n')
     checked = agent.host.run([*l2sync, "check", "--config", agent.config], capture_output=True, text=True, check=True)
-    assert ("its writes are lost" in checked.stderr) == bool(warning) and (warning or "") in checked.stderr
+    assert checked.stderr.count("its writes are lost") == bool(warning) and (warning or "") in checked.stderr
     if warning:
         l2sync.insert(1, "--kill-child")
         with open(agent.place / "log", "ab") as log:
             process = agent.host.popen([*l2sync, "run", "--config", agent.config], stdout=log, stderr=log)
         assert wait(lambda: warning in (agent.place / "log").read_text())
-        assert warning in agent.ask("status").stdout
+        assert wait(lambda: "second" in agent.ask("status").stdout)
+        assert "its writes are lost" not in agent.ask("status").stdout
         process.kill()

@@ -94,8 +94,7 @@ class TreeWatch:
         self._opened = trio.Event()
         self._warned = False
         self._lease_warning: LeaseWarning | None = None
-        self._hidden_mounts: list[str] | None = None
-        """A sentence, if some mounts can't be seen; None before the first check."""
+        self._has_checked_proc = False
         self._logged_faults: set[str] = set()
         self._ear = trio.CancelScope()
         self._behind = False
@@ -124,9 +123,8 @@ class TreeWatch:
 
     @property
     def advice(self) -> list[str]:
-        """Sentences on versions that were evicted, and on files that are, or may be, bind-mounted."""
-        mounts = [*self._of_mounts(faults=False), *(self._hidden_mounts or ())]
-        return [*retention_warnings(self.tree_executor.store), *mounts]
+        """Sentences on versions that were evicted, and on files that are bind-mounted."""
+        return [*retention_warnings(self.tree_executor.store), *self._of_mounts(faults=False)]
 
     def _of_mounts(self, faults: bool) -> list[str]:
         texts = [str(one) for one in mount_notices(self.tree_executor.store) if one.is_fault is faults]
@@ -398,7 +396,6 @@ class TreeWatch:
 
     def _log_mount_faults(self) -> None:
         faults = {str(one) for one in mount_notices(self.tree_executor.store) if one.is_fault}
-        faults.update(self._hidden_mounts or ())
         for text in sorted(faults - self._logged_faults):
             self._log.warning("mounted_file", reason=text)
         self._logged_faults = faults
@@ -415,9 +412,10 @@ class TreeWatch:
                 self.tree_executor.forget({})
             except Paused as error:
                 reason = reason_of(error)
-        if reason is None and self._hidden_mounts is None:
-            hidden = hidden_mounts(store.guard.root)
-            self._hidden_mounts = [] if hidden is None else [f"{hidden.reason}; {hidden.remedy}"]
+        if reason is None and not self._has_checked_proc:
+            self._has_checked_proc = True
+            if (hidden := hidden_mounts(store.guard.root)) is not None:  # `check` may have another view of /proc
+                self._log.warning("mounted_file", reason=f"{hidden.reason}; {hidden.remedy}")
         watcher = self.watcher
         rescan = reason is None and (
             store.remounted() or store.accounts_added() or (watcher is not None and has_lost_root(watcher))

@@ -66,6 +66,7 @@ def host_faults(config: Config) -> list[Fault]:
     found += _place_faults(config, "node.control_socket", Path(config.node.control_socket).parent)
     for number, tree in enumerate(config.trees, 1):
         found += _tree_faults(config, f"tree[{number}].path", tree)
+    found += _hidden_mount_faults(config)
     found += identity_faults(config)
     found += [*format_faults(config)] or _state_faults(config)
     found += ambiguities(config)
@@ -196,8 +197,14 @@ def _tree_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]
         yield from _owner_faults(config, key, tree)
         yield from network_faults(config, key, tree)
         yield from tree_lease_faults(config, key, tree)
-        if (hidden := hidden_mounts(path)) is not None:
-            yield Fault(config.file, key, hidden.reason, hidden.remedy, fatal=False)
+
+
+def _hidden_mount_faults(config: Config) -> Iterator[Fault]:
+    """A warning if /proc lacks processes. It names only the first tree concerned, since one remedy serves all."""
+    for number, tree in enumerate(config.trees, 1):
+        if (hidden := hidden_mounts(Path(tree.path))) is not None:
+            yield Fault(config.file, f"tree[{number}].path", hidden.reason, hidden.remedy, fatal=False)
+            return
 
 
 def _owner_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]:

@@ -23,7 +23,7 @@ from .mount_table import TABLE, unescaped
 _FULL_SCAN_NS = 60_000_000_000
 SETUP_NS = 2_000_000_000
 """For so long after it was first seen, a process may enter a new namespace, and a namespace may get its mounts."""
-_MAX_PROBED = 256
+_MAX_TRIED_PIDS = 256
 """If more process ids were used since the last scan, listing /proc is cheaper than trying each."""
 _RECENT = 8
 """After a full scan, so many processes with the highest ids count as new."""
@@ -123,7 +123,7 @@ class BindMounts:
 
     def _scan_new(self, last_pid: int, now: int) -> None:
         new: Iterable[int] = range(self._last_pid + 1, last_pid + 1)
-        if not 0 <= last_pid - self._last_pid <= _MAX_PROBED:
+        if not 0 <= last_pid - self._last_pid <= _MAX_TRIED_PIDS:
             before, self._listed = self._listed, _processes()
             new = self._listed - before
         self._new_processes = dict.fromkeys(new, now) | self._new_processes

@@ -1,4 +1,4 @@
-"""Tells whether /proc may lack processes that have a tree's files mounted (decision 142)."""
+"""The check whether /proc may lack processes that have a tree's files mounted (decision 142)."""
 
 from __future__ import annotations
 
@@ -26,8 +26,9 @@ class HiddenMounts(NamedTuple):
 
 def hidden_mounts(root: Path) -> HiddenMounts | None:
     """What keeps this process from seeing the mounts of a tree's files; None if nothing is known to."""
-    if not os.path.exists("/proc/1"):
-        return HiddenMounts(f"/proc hides processes: {_EFFECT}", "remove ProtectProc from the service, or hidepid")
+    if not os.access("/proc/1/mountinfo", os.R_OK, effective_ids=True):
+        remedy = "remove hidepid from /proc and ProtectProc from the service, or grant CAP_SYS_PTRACE"
+        return HiddenMounts(f"/proc hides processes: {_EFFECT}", remedy)
     with suppress(OSError):
         if not in_initial_pid_namespace() and _is_volume(root):
             reason = f"the tree is a container's volume, and processes outside of that are not visible: {_EFFECT}"
