@@ -15,7 +15,7 @@ import secrets
 import shutil
 import stat
 from collections.abc import Iterator
-from functools import cache
+from functools import cached_property
 from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
@@ -106,7 +106,11 @@ class MountedFiles:
         That goes for each of its names, since a mount follows the one that it was made from.
         """
         self._refresh(beneath)
-        files = {one.inode: one.path for one in self._mounted.values() if one.inode and not one.is_directory}
+        files = {
+            mounted.inode: mounted.path
+            for mounted in self._mounted.values()
+            if mounted.inode and not mounted.is_directory
+        }
         if not (files := self._linked | files):
             yield None
             return
@@ -124,40 +128,20 @@ class MountedFiles:
 
         ``former``: the paths and rows that they may have had. Those that are settled are removed.
         """
-
-        @cache
-        def by_path_and_inode() -> dict[bytes | int | None, list[Row]]:
-            rows = dict[bytes | int | None, list[Row]]()
-            for path, row in former:
-                for key in (path, signed_inode(row.signature)) if row.kind is Kind.FILE else ():
-                    rows.setdefault(key, []).append(row)
-            return rows
-
-        def is_intact(key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool | None:
-            refresh_status(child, directory)  # NFS and FUSE may still show the ctime from before its rename
-            status = stat_beneath(directory, child)
-            if (entry := _own_entry(by_path_and_inode().get(key, []), stamp, status.st_ino)) is None:
-                return None
-            if entry.size != status.st_size:
-                return False
-            read = read_again(child, directory, entry, beneath.home.xattrs, wait=False)
-            if read is None and stamp_of(stat_beneath(directory, child)) == stamp:  # a chmod, say
-                raise OSError(errno.EAGAIN, "it has changed while it was read")
-            return read is not None and read.chunks == entry.chunks
-
-        paths = versions.settle(beneath, mounts := MountSnapshot(), is_intact)
+        replaced, mounts = _ReplacedFiles(former, beneath.home), MountSnapshot()
+        paths = versions.settle(beneath, mounts, replaced.is_intact)
         rescued = list[bytes]()
 
         def rescue(system: System, child: bytes, directory: int, stamp: Stamp) -> None:
             inode, current = retired_inode(child), stamp_of(stat_beneath(directory, child))
             digest = _digest(system, child, directory)  # first, so that no write falls between the two readings
-            intact = False if inode in paths else is_intact(inode, child, directory, stamp)
+            entry = replaced.entry(inode, stamp, inode)
+            path = paths.get(inode) or (entry.path if entry else b"inode-%d" % inode)
+            intact = False if inode in paths else replaced.is_intact(inode, child, directory, stamp)
             if intact:
                 stamp = current  # so `check` removes it, unless it is mounted
             elif intact is not None or current != stamp:
                 stamp = outdated_stamp(stamp)  # the writer may yet restore the time
-            found = (row.entry().path for row in reversed(by_path_and_inode().get(inode, ())))
-            path = paths.get(inode) or next(found, b"inode-%d" % inode)
             rest = TreePath(path.removeprefix(system.top + b"/"))
             with self._new_holder(system, rest, stamp, digest) as fd:
                 rename_beneath(child, directory, name(rest), fd, RENAME_NOREPLACE)
@@ -174,9 +158,13 @@ class MountedFiles:
     def check(self, beneath: Beneath) -> None:
         """Set `notices`, and remove replaced files that are no longer mounted, and unchanged. Never raises OSError."""
         self._refresh(beneath, directories_too=True)
-        notices = {_notice(one) for one in self._mounted.values() if one.is_replaced or not one.is_directory}
+        notices = {
+            _notice(mounted) for mounted in self._mounted.values() if mounted.is_replaced or not mounted.is_directory
+        }
         before = self._linked.keys() | self._unscanned
-        self._linked = {one.inode: one.path for one in self._mounted.values() if one.inode and one.is_replaced}
+        self._linked = {
+            mounted.inode: mounted.path for mounted in self._mounted.values() if mounted.inode and mounted.is_replaced
+        }
         for system in beneath.systems:
             if self._has_holders.get(system, True):
                 with contextlib.suppress(OSError):
@@ -184,7 +172,7 @@ class MountedFiles:
         names = {inode: self._names_in_tree(beneath, inode) for inode in before | self._linked.keys()}
         self._unscanned = {inode for inode, changed in names.items() if any(changed.values())}
         self.unreported = frozenset(path for changed in names.values() for path in changed if changed[path])
-        self.notices = tuple(sorted(notices, key=lambda one: (not one.is_fault, one)))
+        self.notices = tuple(sorted(notices, key=lambda notice: (not notice.is_fault, notice)))
 
     def _names_in_tree(self, beneath: Beneath, inode: tuple[int, int]) -> dict[TreePath, bool]:
         """The synced names of an inode, each with whether it differs from the index."""
@@ -196,9 +184,10 @@ class MountedFiles:
         """No table tells when a mount's source is renamed, so those are read again in which that may matter."""
         with contextlib.suppress(OSError), Directories(beneath) as directories:
             again = {
-                one.mount.pid
-                for one in self._mounted.values()
-                if not one.is_directory or (directories_too and _inode(directories.seen(one.path)) != one.inode)
+                mounted.mount.pid
+                for mounted in self._mounted.values()
+                if not mounted.is_directory
+                or (directories_too and _inode(directories.seen(mounted.path)) != mounted.inode)
             }
             for system in beneath.systems:
                 if system not in self._sources:
@@ -209,7 +198,7 @@ class MountedFiles:
             new = {mount.pid for mount, _, _ in self._own(beneath, table) if mount.id not in self._mounted}
             table = self._table = bind_mounts.read(devices, new) if new and not fully else table
             found = (self._resolve(mount, top, rest, directories) for mount, top, rest in self._own(beneath, table))
-            self._mounted = {one.mount.id: one for one in islice(filter(None, found), _MAX_MOUNTS)}
+            self._mounted = {mounted.mount.id: mounted for mounted in islice(filter(None, found), _MAX_MOUNTS)}
 
     def _own(self, beneath: Beneath, table: tuple[BindMount, ...]) -> Iterator[tuple[BindMount, bytes, bytes]]:
         """The mounts from this tree, each with the top of its file system in the tree, and its source below that."""
@@ -304,16 +293,44 @@ class MountedFiles:
 
     def _is_mounted(self, holder: bytes, inode: tuple[int, int] | None = None) -> bool:
         """``inode``: of the held file. A mount of a name that a local user has removed shows no holder."""
-        replaced = (one for one in self._mounted.values() if one.is_replaced)
-        return any(one.holder == holder or (inode is not None and one.inode == inode) for one in replaced)
+        replaced = (mounted for mounted in self._mounted.values() if mounted.is_replaced)
+        return any(mounted.holder == holder or (inode is not None and mounted.inode == inode) for mounted in replaced)
 
 
-def _own_entry(rows: list[Row], stamp: Stamp, inode: int) -> Entry | None:
-    """The entry of an old file, among rows that are oldest first. `tar` changes its inode, and `touch` its stamp."""
-    entries = [row.entry() for row in rows]
-    by_inode = [one for one, row in zip(entries, rows, strict=True) if signed_inode(row.signature) == inode]
-    by_stamp = [one for one in (*entries, *by_inode) if (one.size, one.mtime_ns) == stamp]
-    return next(reversed(by_stamp or by_inode), None)
+class _ReplacedFiles:
+    """The entries of the files that recent commits have replaced. A key is a former path, or an inode number."""
+
+    def __init__(self, rows: list[tuple[TreePath, Row]], home: System) -> None:
+        """``rows``: oldest first."""
+        self._rows, self._home = rows, home
+
+    @cached_property
+    def _by_key(self) -> dict[bytes | int | None, list[Row]]:
+        rows = dict[bytes | int | None, list[Row]]()
+        for path, row in self._rows:
+            for key in (path, signed_inode(row.signature)) if row.kind is Kind.FILE else ():
+                rows.setdefault(key, []).append(row)
+        return rows
+
+    def entry(self, key: bytes | int, stamp: Stamp, inode: int) -> Entry | None:
+        """The entry of an old file. `tar` changes its inode, and `touch` its stamp."""
+        rows = self._by_key.get(key, [])
+        by_inode = [row for row in rows if signed_inode(row.signature) == inode]
+        by_stamp = [row for row in (*rows, *by_inode) if (row.entry().size, row.entry().mtime_ns) == stamp]
+        return found[-1].entry() if (found := by_stamp or by_inode) else None
+
+    def is_intact(self, key: bytes | int, child: bytes, directory: int, stamp: Stamp) -> bool | None:
+        """Whether an open directory's child has its entry's content; None if that is unknown. Raises OSError."""
+        refresh_status(child, directory)  # NFS and FUSE may still show the ctime from before its rename
+        status = stat_beneath(directory, child)
+        if (entry := self.entry(key, stamp, status.st_ino)) is None:
+            return None
+        if entry.size != status.st_size:
+            return False
+        read = read_again(child, directory, entry, self._home.xattrs, wait=False)
+        if read is None and stamp_of(stat_beneath(directory, child)) == stamp:  # a chmod, say
+            raise OSError(errno.EAGAIN, "it has changed while it was read")
+        return read is not None and read.chunks == entry.chunks
 
 
 class _Held(NamedTuple):
@@ -370,10 +387,10 @@ def _inode(status: os.stat_result | None) -> tuple[int, int] | None:
     return None if status is None else (status.st_dev, status.st_ino)
 
 
-def _notice(one: _Mounted) -> Notice:
-    user = f"process {one.mount.pid} ({display_path(command_of(one.mount.pid))})"
-    if not one.is_replaced:
+def _notice(mounted: _Mounted) -> Notice:
+    user = f"process {mounted.mount.pid} ({display_path(command_of(mounted.mount.pid))})"
+    if not mounted.is_replaced:
         text = f"mounted as a single file for {user}, which will miss other hosts' changes; mount its directory instead"
-        return Notice(one.path, text, False)
+        return Notice(mounted.path, text, False)
     text = f"replaced here, but {user} has the old one mounted: it misses changes, and its writes are not synced"
-    return Notice(one.path, f"{text}; restart its container, and mount the directory above instead", True)
+    return Notice(mounted.path, f"{text}; restart its container, and mount the directory above instead", True)

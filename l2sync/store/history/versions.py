@@ -165,9 +165,9 @@ class Versions:
             if not self._is_counted:
                 since = self._settled_ns or time.time_ns()
                 found = {
-                    one.place: _former_stamp(beneath, one) if one.kept_ns >= since else (one.size, one.mtime_ns)
-                    for one in self._known
-                    if one.kind is Kind.FILE and (one.kept_ns >= since or not self._was_settled)
+                    kept.place: _former_stamp(beneath, kept) if kept.kept_ns >= since else (kept.size, kept.mtime_ns)
+                    for kept in self._known
+                    if kept.kind is Kind.FILE and (kept.kept_ns >= since or not self._was_settled)
                 }
                 self._unsettled, self._is_counted = found | self._unsettled, True
         return self._known
@@ -196,7 +196,7 @@ class Versions:
                         if not mounts.is_final(place, fd, stamp_of(status)):
                             continue
                 del self._unsettled[place]
-        self._first_stamps = {place: one for place, one in self._first_stamps.items() if place in self._unsettled}
+        self._first_stamps = {place: first for place, first in self._first_stamps.items() if place in self._unsettled}
         if had_any and not self._unsettled:
             self._save_time(_SETTLED)
         return written
