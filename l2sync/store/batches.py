@@ -42,11 +42,11 @@ from .staging.free_space import Reservations
 from .staging.io_threads import IoThreads
 from .staging.pending_io import sync_overlapped
 from .staging.prepare import Preparation, StagingResult
-from .staging.retired_files import sweep
 from .staging.reusable_staging import ReusableStaging
 from .staging.spare_files import SpareFiles
 from .staging.staging import StagedBatch
 from .staging.swap import Swapper
+from .staging.sweep import sweep
 from .watch.watcher import OwnArrivals
 
 BatchKey: TypeAlias = tuple[int, int]

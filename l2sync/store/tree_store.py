@@ -56,7 +56,7 @@ from .scan.stat_sweep import differing
 from .staging.free_space import margin_of
 from .staging.io_threads import IoThreads, Meanwhile
 from .staging.prepare import StagingResult
-from .staging.retired_files import sweep
+from .staging.sweep import sweep
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
 from .watch.watcher import OwnArrivals, take_closed_files

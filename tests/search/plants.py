@@ -119,7 +119,7 @@ PLANTS = {
         ("mounts",),
         (
             Edit("l2sync/store/history/mounted_files.py", "if not (files := self._linked | files):", "if True:"),
-            Edit("l2sync/store/staging/retired_files.py", "child = os.path.basename(place)", "return True"),
+            Edit("l2sync/store/staging/sweep.py", "child = os.path.basename(place)", "return True"),
         ),
     ),
     "ignored-received": Plant(

@@ -25,7 +25,8 @@ from l2sync.store.fs.writers import current_test
 from l2sync.store.history.versions import Keeping
 from l2sync.store.index.index import Row
 from l2sync.store.staging.checked_directories import Checked
-from l2sync.store.staging.retired_files import open_retired, retired_name
+from l2sync.store.staging.retired_files import open_retired
+from l2sync.store.staging.retired_names import retired_name
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.staging.swap import Exchanged, Swapper
 

@@ -39,16 +39,9 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
-from l2sync.store.staging.retired_files import (
-    HOLDER,
-    MountSnapshot,
-    Stamp,
-    outdated_stamp,
-    retired_inode,
-    stamp_of,
-    sweep,
-)
+from l2sync.store.staging.retired_names import HOLDER, Stamp, outdated_stamp, retired_inode, stamp_of
 from l2sync.store.staging.swap import PARTIAL, Diversion, Keep
+from l2sync.store.staging.sweep import MountSnapshot, sweep
 
 from .kept import AREA as VERSIONS
 from .versions import Versions

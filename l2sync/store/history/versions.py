@@ -52,17 +52,9 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
-from l2sync.store.staging.retired_files import (
-    IsIntact,
-    Mounted,
-    MountSnapshot,
-    Stamp,
-    is_mounted,
-    outdated_stamp,
-    retire,
-    stamp_of,
-    sweep,
-)
+from l2sync.store.staging.retired_files import Mounted, retire
+from l2sync.store.staging.retired_names import Stamp, outdated_stamp, stamp_of
+from l2sync.store.staging.sweep import IsIntact, MountSnapshot, is_mounted, sweep
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions

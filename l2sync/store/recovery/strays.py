@@ -26,7 +26,8 @@ from l2sync.store.history.versions import lying_aside
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.aside import bring_aside
-from l2sync.store.staging.retired_files import retire, stamp_of
+from l2sync.store.staging.retired_files import retire
+from l2sync.store.staging.retired_names import stamp_of
 from l2sync.store.staging.staging import staged_name
 from l2sync.store.staging.swap import STRAY, name_stray
 

@@ -19,7 +19,8 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.history.quarantine import clear_transit
 from l2sync.store.history.versions import Keeping, Versions
 from l2sync.store.index.index import Index
-from l2sync.store.staging.retired_files import retire, stamp_of
+from l2sync.store.staging.retired_files import retire
+from l2sync.store.staging.retired_names import stamp_of
 
 
 def clear_transits(index: Index, beneath: Beneath, versions: Versions) -> set[TreePath]:

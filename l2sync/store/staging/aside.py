@@ -14,8 +14,9 @@ from l2sync.store.fs.in_use import check_all_unused
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
 from l2sync.store.fs.tree_root import System
 
-from .retired_files import Mounted, is_mounted
+from .retired_files import Mounted
 from .swap import PARTIAL
+from .sweep import is_mounted
 
 ASIDE = PRIVATE + b"/aside"
 

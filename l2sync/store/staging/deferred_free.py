@@ -13,7 +13,9 @@ from collections.abc import Callable
 from l2sync.store.fs.descriptor import close_in_background
 from l2sync.store.fs.tree_root import Beneath
 
-from .retired_files import is_final, retire, stamp_of
+from .retired_files import retire
+from .retired_names import stamp_of
+from .sweep import is_final
 
 LARGE = 16 << 20
 """From this size on (bytes), freeing a file takes longer than putting one in its place."""

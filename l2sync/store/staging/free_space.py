@@ -20,8 +20,8 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.usable_space import usable_space
 from l2sync.store.index.index import Index
 
-from .retired_files import sweep
 from .staging import FILE_OVERHEAD, StagedBatch
+from .sweep import sweep
 
 SMALL = 1 << 20
 """A file that adds no more bytes than this to the tree is a small change."""

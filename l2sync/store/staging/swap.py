@@ -45,7 +45,9 @@ from l2sync.store.fs.tree_root import Beneath
 
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
-from .retired_files import is_mounted, retire, stamp_of
+from .retired_files import retire
+from .retired_names import stamp_of
+from .sweep import is_mounted
 
 PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""

@@ -162,7 +162,7 @@ class Schedules:
             with (
                 _in_bulk() if seed % 2 else contextlib.nullcontext(),
                 patch.object(bind_mounts, "read", lambda *_: ()),
-                patch("l2sync.store.staging.retired_files.all_sources", tuple),
+                patch("l2sync.store.staging.sweep.all_sources", tuple),
             ):
                 return _Schedule(self.place, base, seed, draw, change).run()
         finally:

@@ -55,6 +55,7 @@ NAMES_IN = {
     "pending_io": {"write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
+    "sweep": {"unlink"},
     "retired_files": {"rename", "mkdir", "unlink"},
     "ballast": {"unlink"},
     "mounted_files": {"rename_beneath", "rmtree"},
