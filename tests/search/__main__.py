@@ -18,10 +18,11 @@ from random import Random
 import msgspec
 
 from . import ignoring_hosts, rights_judges  # noqa: F401 (the summary lists all subclasses of Judge)
-from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate
+from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate, with_old_agents
 from .judges import Judge
 from .loader import MEASURED
 from .plants import PLANTS
+from .releases import COMMITS, Release
 from .runner import Runner, Unavailable
 from .scenario import Outcome, Scenario
 from .shrink import shrink
@@ -48,6 +49,8 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     add("--partial", action="store_true", help="let some hosts of all new scenarios exclude paths")
     add("--ignore", action="store_true", help="give all new scenarios ignore rules, instead of one in nine")
     add("--undo", action="store_true", help="add point-in-time restores to all new scenarios")
+    old = [release.value for release in COMMITS]
+    add("--old", choices=old, metavar="RELEASE", help=f"give all new scenarios agents of {' or '.join(old)}")
     add("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
     add("--plants", action="store_true", help="list the bugs that can be planted")
     add("--replay", type=Path, metavar="FILE", help="run one stored scenario, and print its history")
@@ -77,13 +80,17 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     if arguments.seeds is None:
         arguments.seeds = 200 if arguments.minutes is None else sys.maxsize
     arguments.ignore |= arguments.plant is not None and PLANTS[arguments.plant].needs_rules
+    if arguments.old and (arguments.partial or arguments.ignore):
+        parser.error("--old goes with neither --partial nor --ignore. Run them apart.")
+    if arguments.old == Release.V0_2_0.value and (arguments.udp or arguments.undo):
+        parser.error("0.2.0 has neither UDP nor point-in-time restores. Give --old 0.3.0.")
     return arguments
 
 
 def _check(scenario: Scenario) -> None:
     """Raises ValueError if a scenario can't be run."""
-    if scenario.udp and (scenario.released or scenario.standby):
-        raise ValueError("udp goes with neither released nor standby")
+    if scenario.udp and (scenario.has_0_2_0 or scenario.standby):
+        raise ValueError("udp goes with neither 0.2.0 nor standby")
     if scenario.ignores and scenario.excludes:
         raise ValueError("ignores doesn't go with excludes")
     for op in (*scenario.initial, *scenario.operations):
@@ -115,6 +122,8 @@ class Search:
         self._transitions: set[str] = set()
         self._judged, self._exempt, self._excused = Counter[str](), Counter[str](), Counter[str]()
         self._ran, self._cpu_s, self._mutated_cpu_s = 0, 0.0, 0.0
+        self._beside = Counter[Release]()
+        """By old release: the number of scenarios that had an agent of it."""
         self.failures = Counter[str]()
 
     def work(self) -> None:
@@ -148,20 +157,27 @@ class Search:
                 # Later ones reach rarer code. They also tend to be slow, so the faster of two is taken.
                 pair = (self._corpus[int(len(self._corpus) * rng.random() ** 0.5)] for _ in range(2))
                 return mutate(min(pair, key=lambda kept: kept[0])[1], seed), True
-            if self._arguments.undo:
-                return make_undo(seed), False
-            if self._arguments.partial:
-                return make_partial(seed), False
-            if self._arguments.ignore:
-                return make_ignoring(seed), False
-            if seed % _IGNORING == 0 and not (self._arguments.udp or self._arguments.plant):
+            return self._new(seed), False
+
+    def _new(self, seed: int) -> Scenario:
+        arguments = self._arguments
+        if arguments.undo:
+            scenario = make_undo(seed)
+        elif arguments.partial:
+            scenario = make_partial(seed)
+        elif arguments.ignore:
+            scenario = make_ignoring(seed)
+        else:
+            scenario = (make_udp if arguments.udp else make)(seed)
+            if seed % _IGNORING == 0 and not (arguments.udp or arguments.plant or arguments.old):
                 self._second = make_ignoring(seed)
-            return (make_udp if self._arguments.udp else make)(seed), False
+        return with_old_agents(scenario, Release(arguments.old)) if arguments.old else scenario
 
     def _add(self, scenario: Scenario, outcome: Outcome, is_mutated: bool) -> None:
         with self._lock:
             self._mutated_cpu_s += outcome.cpu_s * is_mutated
             self._ran, self._cpu_s = self._ran + 1, self._cpu_s + outcome.cpu_s
+            self._beside[scenario.release] += bool(scenario.released)
             self._judged.update(outcome.judged)
             self._exempt.update(outcome.exempt)
             self._excused.update(outcome.excused)
@@ -199,6 +215,7 @@ class Search:
         rate = 60 * self._ran / max(self._cpu_s, 0.001)
         failed = "".join(f", {judge} {count}" for judge, count in self.failures.most_common())
         print(f"{self._ran} scenarios, {rate:.0f} per CPU minute: {self.failures.total()} failed{failed}")
+        print("  " + ", ".join(f"{self._beside[release]} with an agent of {release.value}" for release in COMMITS))
         for judge in sorted({"convergence", *self._judged, *(one.name for one in Judge.__subclasses__())}):
             reasons = {key: count for key, count in self._exempt.most_common() if key.startswith(f"{judge}: ")}
             cases = self._judged[judge] + sum(reasons.values())

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from .busy_tree import BUSY_LOGS, with_busy_tree
 from .disk import ancestors
+from .releases import Release
 from .scenario import Operation, Scenario
 from .simulated_names import OUTAGE, with_name_outage
 
@@ -117,12 +118,25 @@ _PARENT_RENAMES = (
 _IGNORES = ("/d/", "s/", "/d/s/", "f", "f", "/d/f /a", "/e/ g", "a b", "/d/* !/d/g", "f/ a/", "*-*", "* !*/ !f")
 _UDP = 0.12
 """The share of scenarios over UDP, of those that have neither an old release nor a standby interface."""
+_BESIDE_0_3_0 = 0.1
+"""The share of scenarios with agents of 0.3.0, of those that have none of 0.2.0."""
 
 
 def make(seed: int) -> Scenario:
     scenario = _over_ethernet(seed)
     is_udp = Random(f"udp {seed}").random() < _UDP and not (scenario.released or scenario.standby)
-    return make_udp(seed) if is_udp else scenario
+    scenario = make_udp(seed) if is_udp else scenario
+    has_0_3_0 = Random(f"0.3.0 {seed}").random() < _BESIDE_0_3_0 and not scenario.released
+    return with_old_agents(scenario, Release.V0_3_0) if has_0_3_0 else scenario
+
+
+def with_old_agents(scenario: Scenario, release: Release) -> Scenario:
+    """Let some hosts begin with an old release, but not all."""
+    rng = Random(f"old agents {scenario.seed}")
+    released = rng.sample(range(scenario.hosts), min(rng.choice((1, 1, 2)), scenario.hosts - 1))
+    if release is Release.V0_2_0:  # it has neither
+        scenario = replace(scenario, udp="", standby=False)
+    return replace(scenario, released=tuple(sorted(released)), release=release)
 
 
 def make_udp(seed: int) -> Scenario:

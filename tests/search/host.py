@@ -1,4 +1,4 @@
-"""A host: its disk, its port, and the real agent of either release."""
+"""A host: its disk, its port, and the real agent of any release."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ import sqlite3
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from functools import cache, partial
-from importlib import import_module
 from pathlib import Path
 from random import Random
-from types import ModuleType, SimpleNamespace
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import msgspec
@@ -22,10 +21,9 @@ import trio.testing
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.control.history_requests import FIRST_BATCH
 from l2sync.agent.host.join_marks import clear_invited, mark_invited
-from l2sync.agent.runtime import scan_forecast, udp_service
-from l2sync.agent.runtime.open_link import EVERYWHERE, OpenLink, open_link, ping_opener
-from l2sync.link import MultiLink
-from l2sync.modtree import Kind, TreePath
+from l2sync.agent.runtime.open_link import OpenLink
+from l2sync.agent.runtime.udp_service import UdpService
+from l2sync.modtree import TreePath
 from l2sync.modtree.exclude_rules import ExcludeRules
 from l2sync.node.receive.incoming_batch import IncomingBatch
 from l2sync.schema.named import Named
@@ -35,7 +33,7 @@ from l2sync.store import TreeStore
 
 from .disk import Disk
 from .kernel import MS, stat_calls
-from .runner import RELEASED
+from .releases import SINCE_0_3_0, Release
 from .simulated_io import IN_REQUEST, PROCESS, Link, SimulatedWorker, inline_thread, run_in_no_thread
 from .simulated_names import has_names
 from .simulated_udp import SimulatedUdpSocket, ip_address_of
@@ -45,25 +43,26 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 TREE = "tree"
-CURRENT = "l2sync"
-
-
-def _module(package: str, name: str) -> ModuleType:
-    return import_module(f"{package}.{name}")
 
 
 def replace_io() -> None:
-    """Give the agents of both releases simulated threads and links."""
-    for package in (CURRENT, RELEASED):
-        ending = _module(package, "agent.runtime.worker").Ending
-        _module(package, "agent.node_runtime").Worker = partial(SimulatedWorker, ending)
-        _module(package, "agent.agent").open_link = _open_link
-    _module(CURRENT, "agent.agent").set_up_logs = lambda *_: None  # after a reload, the log still goes to the history
-    udp_service.bind_udp, udp_service.UdpSocket = lambda port: None, _open_udp_socket
-    TreeStore.commit = _noting_restores(TreeStore.commit)
+    """Give the agents of all releases simulated threads and links."""
+    for release in Release:
+        ending = release.module("agent.runtime.worker").Ending
+        release.module("agent.node_runtime").Worker = partial(SimulatedWorker, ending)
+        release.module("agent.agent").open_link = _open_link
+    for release in SINCE_0_3_0:
+        release.module("agent.agent").set_up_logs = lambda *_: None  # after a reload, the log still goes to the history
+        udp_service = release.module("agent.runtime.udp_service")
+        udp_service.bind_udp, udp_service.UdpSocket = lambda port: None, _open_udp_socket
+        store = release.module("store").TreeStore
+        store.commit = _noting_restores(store.commit)
+        forecast = release.module("agent.runtime.scan_forecast")
+        forecast.threading = SimpleNamespace(Thread=inline_thread, Event=forecast.threading.Event)
     IncomingBatch.advance = _noting_deferrals(IncomingBatch.advance)
+    old_batch = Release.V0_3_0.module("node.batches.incoming_batch").IncomingBatch
+    old_batch.advance = _noting_deferrals(old_batch.advance)
     trio.to_thread.run_sync = run_in_no_thread
-    scan_forecast.threading = SimpleNamespace(Thread=inline_thread, Event=scan_forecast.threading.Event)
     msgspec.structs.fields = cache(msgspec.structs.fields)  # it evaluates annotations for each configuration
     sqlite3.connect = partial(_connect, sqlite3.connect)
 
@@ -79,7 +78,7 @@ def _noting_restores(commit: Callable[..., T]) -> Callable[..., T]:
 def _noting_deferrals(advance):
     def noted(batch, state):
         for entry in batch.entries.exceptions:
-            if entry.kind is Kind.DIR and entry.is_pointer:
+            if entry.kind.name == "DIR" and entry.is_pointer:
                 current_agent().host.has_deferred[os.fsdecode(entry.path)] = entry.path in batch.put_off
         advance(batch, state)
 
@@ -93,21 +92,24 @@ def current_agent() -> AgentProcess | None:
 
 def _open_udp_socket(bound: None, cluster_tag: bytes, port: int, interface: str) -> SimulatedUdpSocket:
     host = cast(AgentProcess, PROCESS.get()).host
-    return SimulatedUdpSocket(host.world.switch, host.port, len(host.world.hosts), cluster_tag, bool(interface))
+    world, gather = host.world, host.release.module("native").gather
+    return SimulatedUdpSocket(world.switch, host.port, len(world.hosts), cluster_tag, bool(interface), gather)
 
 
 def _open_link(
-    interfaces: tuple[str, ...], ethertype: int, keyring: Any, gate: None, udp: udp_service.UdpService | None = None
+    interfaces: tuple[str, ...], ethertype: int, keyring: Any, gate: None, udp: UdpService | None = None
 ) -> Link | OpenLink:
-    if udp is not None:
-        return open_link(interfaces, ethertype, keyring, udp=udp)
     process = cast(AgentProcess, PROCESS.get())
-    host, down = process.host, _module(process.package, "link").LinkDown
+    host, module = process.host, process.release.module
+    if udp is not None:
+        return module("agent.runtime.open_link").open_link(interfaces, ethertype, keyring, udp=udp)
+    down = module("link").LinkDown
     if host.standby_port is None:
         return Link(host.world.switch, host.port, keyring.tag, down)
     ports = {"sim0": host.port, "sim1": host.standby_port}
     openers = {name: partial(Link, host.world.switch, port, keyring.tag, down) for name, port in ports.items()}
-    return MultiLink(openers, EVERYWHERE, prove=ping_opener(keyring))
+    opening = module("agent.runtime.open_link")
+    return module("link").MultiLink(openers, opening.EVERYWHERE, prove=opening.ping_opener(keyring))
 
 
 def _connect(connect: Callable[..., sqlite3.Connection], *arguments: object, **options: object) -> sqlite3.Connection:
@@ -121,7 +123,7 @@ class AgentProcess:
     """One run of an agent, from its start to its end."""
 
     def __init__(self, host: Host) -> None:
-        self.host, self.package, self.timeline = host, host.package, host.world.timeline
+        self.host, self.release, self.timeline = host, host.release, host.world.timeline
         self.alive = True
         self.is_waiting = False
         """Whether it waits for its next attempt to start. Until then it watches nothing."""
@@ -139,9 +141,9 @@ class AgentProcess:
         """What `Agent.run` does, without signals and the service manager."""
         PROCESS.set(self)
         self._task = trio.lowlevel.current_task()
-        config = _module(self.package, "agent.config.file").load_config(self.host.config)
-        keys = _module(self.package, "agent.host.key_file").read_keys(Path(config.cluster.key_file))
-        self._agent = _module(self.package, "agent.agent").Agent(self.host.config, config, keys)
+        config = self.release.module("agent.config.file").load_config(self.host.config)
+        keys = self.release.module("agent.host.key_file").read_keys(Path(config.cluster.key_file))
+        self._agent = self.release.module("agent.agent").Agent(self.host.config, config, keys)
         async with trio.open_nursery() as nursery:
             await nursery.start(self._serve)
             task_status.started()
@@ -155,8 +157,8 @@ class AgentProcess:
             try:
                 await self._agent.live()
             except Exception as error:
-                if self.package == CURRENT or not (
-                    self.host.full and _module(self.package, "agent.agent").config_faults(error)
+                if self.release is not Release.V0_2_0 or not (
+                    self.host.full and self.release.module("agent.agent").config_faults(error)
                 ):
                     raise
                 self.host.note(f"the agent can't start: {error}")
@@ -207,8 +209,7 @@ class AgentProcess:
 
     def _end(self) -> None:
         self.alive = False
-        if self.package == RELEASED:
-            self.host.released_until = self.timeline.now
+        self.host.ran_until[self.release] = self.timeline.now
         for database in self.databases:
             database.close()
         _close_files_below(self.host.disk.volumes, but=self.host.open_files)
@@ -255,9 +256,9 @@ class Host:
 
     def __init__(self, world: World, number: int, home: Path) -> None:
         self.world, self.number, self.name = world, number, f"h{number}"
-        self.package = RELEASED if number in world.scenario.released else CURRENT
-        self.released_until = -1
-        """When an agent of 0.2.0 last ended here (ns)."""
+        self.release = world.scenario.release if number in world.scenario.released else Release.CURRENT
+        self.ran_until: dict[Release, int] = {}
+        """When an agent of each release last ended here (ns)."""
         self.has_deferred: dict[str, bool] = {}
         """For each renamed directory, whether the agent has put it off when a batch last brought it."""
         self.disk = Disk(home)
@@ -298,13 +299,16 @@ class Host:
         self.configure(invited=False)
 
     @property
-    def released(self) -> bool:
-        """Whether it has the agent of 0.2.0."""
-        return self.package == RELEASED
+    def is_old(self) -> bool:
+        return self.release is not Release.CURRENT
 
-    def was_released(self, since: int) -> bool:
-        """Whether it has had that agent since a time."""
-        return self.released or self.released_until >= since
+    @property
+    def runs_0_2_0(self) -> bool:
+        return self.release is Release.V0_2_0
+
+    def ran(self, release: Release, since: int) -> bool:
+        """Whether it has had the agent of a release since a time."""
+        return self.release is release or self.ran_until.get(release, -1) >= since
 
     def excludes(self, path: str) -> bool:
         return bool(self.exclude) and ExcludeRules(self.exclude)(TreePath(os.fsencode(path)))
@@ -352,7 +356,7 @@ class Host:
             unicast = {"interface": [], "peers": [ip_address_of(0)]} if udp == "unicast" else {}
             options["settings"]["cluster"] = {"transport": "udp", **unicast}
         text = configuration_text("search", key, Link.interface, self.name, trees, **options)
-        self.config.write_text(re.sub(r"max_conflicts = \d+\n", "", text) if self.released else text)
+        self.config.write_text(re.sub(r"max_conflicts = \d+\n", "", text) if self.runs_0_2_0 else text)
 
     def job_delay(self, queued: int) -> int:
         slow = self._rng.random() < self.world.scenario.slow_jobs
@@ -368,7 +372,7 @@ class Host:
         await self._races.setdefault(self._job_steps + count, trio.Event()).wait()
 
     async def start(self) -> None:
-        self.note(f"the agent starts{' (0.2.0)' * self.released}")
+        self.note("the agent starts" + f" ({self.release.value})" * self.is_old)
         agent = AgentProcess(self)
         await self.world.agents.start(lambda task_status: self.world.guarded(partial(agent.run, task_status)))
         self.agent = agent

@@ -18,6 +18,7 @@ from .disk import State, View, ancestors, is_copy, is_stashed
 from .kernel import MS, SECOND, START
 from .permissions import is_merge
 from .record import DESTROYED, Act, Change, Record, same_content
+from .releases import Release
 
 if TYPE_CHECKING:
     from .host import Host
@@ -34,7 +35,8 @@ HOLDING = 5 * SECOND
 UNWATCHED = "a rename that the kernel doesn't report can't be told from a write"
 NOT_JOINED = "a host that has not joined defers to the cluster"
 UNDONE = "undone by restore"
-RELEASE = "an agent of 0.2.0"
+OF_0_2_0 = "an agent of 0.2.0"
+OF_0_3_0 = "an agent of 0.3.0, on its own host"
 IN_DOUBT = "the tree is in doubt"
 HELD_RIGHTS = "a directory's new rights are held with a deletion"
 LOST_LIST = "content that was pushed behind a lost lock or updtree is sent again"
@@ -96,13 +98,13 @@ class Judge:
     def fail(self, fault: str) -> NoReturn:
         self.world.fail(self.name, fault)
 
-    def by_release(self, since: int, *hosts: int) -> str | None:
+    def by_0_2_0(self, since: int, *hosts: int) -> str | None:
         """The exemption for a known fault of 0.2.0, if one of these hosts has run it since a time."""
-        return RELEASE if any(self.world.hosts[number].was_released(since) for number in hosts) else None
+        return OF_0_2_0 if any(self.world.hosts[number].ran(Release.V0_2_0, since) for number in hosts) else None
 
-    def by_release_at(self, since: int, *paths: str) -> str | None:
+    def by_0_2_0_at(self, since: int, *paths: str) -> str | None:
         """That exemption, if 0.2.0 has had a change at or directly in one of these paths since a time."""
-        return RELEASE if any(self.world.changed_by_release.get(path, -1) >= since for path in paths) else None
+        return OF_0_2_0 if any(self.world.changed_by_0_2_0.get(path, -1) >= since for path in paths) else None
 
 
 class Intact(Judge):
@@ -194,7 +196,7 @@ class Loss(Judge):
         assert act.after is not None
         deleted = any(other.after is None and not act.follows(other) for other in self.record.by_path[act.path])
         if act.after.kind == "link" and deleted and act.path not in self.record.disks[0].view:
-            return self.by_release(act.time, *self.world.scenario.released)
+            return self.by_0_2_0(act.time, *self.world.scenario.released)
         return None
 
 
@@ -244,10 +246,10 @@ class Outcome(Judge):
                 doubts.append(LINGERS)
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 later = (act for act in self.record.by_path[path] if act.time >= self.world.began and act.before)
-                doubts += (self.by_release_at(self.world.began, path) for _ in later)
+                doubts += (self.by_0_2_0_at(self.world.began, path) for _ in later)
             else:  # it commits a file over its own report of that path, and then takes it for its user's write
                 rivals = (one for act in acts for one in self.record.by_path[path] if one.is_concurrent(act))
-                doubts += (self.by_release(one.time, one.host) for one in rivals if one.after is None)
+                doubts += (self.by_0_2_0(one.time, one.host) for one in rivals if one.after is None)
             if all(replacers) and any(self._may_be_mistaken(act, twin) for act, twin in permutations(acts, 2)):
                 doubts.append("a disk doesn't show which of two equal writes its user has replaced")
             if any(map(self.record.may_return, acts)):
@@ -359,7 +361,7 @@ class Joining(Judge):
                 settled = [one for one in others if one.number < act.number and one not in self.record.found]
                 standing = [one for one in settled if set(self.record.replacers(one)) <= self.record.found]
                 standing = [one for one in standing if old is not None and self.world.was_everywhere(one, act.time)]
-                doubt = next(filter(None, map(self.record.void.get, standing)), self.by_release(act.time, host.number))
+                doubt = next(filter(None, map(self.record.void.get, standing)), self.by_0_2_0(act.time, host.number))
                 self.check(not standing, f"{act}, of a new host, has replaced {old} on {host.name}", doubt)
 
 
@@ -432,16 +434,16 @@ class Order(Judge):
             return "a file that can't be created holds up only the links to it"
         relays = [one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit]
         rivals = {act.host for act in acts if act.is_concurrent(pointer)} - {host.number, pointer.host}
-        if self.by_release(pointer.time, *rivals.intersection(one.number for one in relays)):
+        if self.by_0_2_0(pointer.time, *rivals.intersection(one.number for one in relays)):
             return "0.2.0 relays a peer's pointer in place of its own queued one"
         if any(one is not host and self.record.is_behind(one.number, file) for one in relays):
             return "another host, which could not update the file, relays the pointer"  # it was judged there
         own = (act for act in self.record.acts if act.host == host.number and act.time >= self.world.began)
         replaced = (act.before for act in own if not same_content(act.before, act.after))
-        if self.by_release(file.time, host.number) and any(same_content(old, file.after) for old in replaced):
+        if self.by_0_2_0(file.time, host.number) and any(same_content(old, file.after) for old in replaced):
             return "0.2.0 doesn't wait for a file whose local source its user has changed"
         above = (act for path in ancestors(file.path) for act in self.record.by_path[path] if act.host == host.number)
-        if self.by_release(file.time, host.number) and any(map(file.is_concurrent, above)):
+        if self.by_0_2_0(file.time, host.number) and any(map(file.is_concurrent, above)):
             return "0.2.0 confirms a file that it has left out, because its user has changed a directory above"
         return self.record.void.get(file) or self.record.void.get(pointer)
 
@@ -488,7 +490,7 @@ class TrueWords(Judge):
         if act is None:
             return None
         writer = self.world.hosts[act.host]
-        had_full_index = writer.released and writer in self.world.needing_full_scan()
+        had_full_index = writer.runs_0_2_0 and writer in self.world.needing_full_scan()
         if had_full_index and self.world.troubled(writer, act.time, "full"):
             return "0.2.0 overlooks a change that it meets while its index is full"
         standing = self.record.disks[other.number].view.get(act.path)
@@ -498,7 +500,7 @@ class TrueWords(Judge):
         inside = (one for one in self.record.acts if one.host == other.number and act.path in ancestors(one.path))
         if act.after is not None and act.after.kind == "dir" and any(map(act.is_concurrent, inside)):
             # 0.2.0 confirms a batch although it has left out a directory that was changed meanwhile.
-            return self.by_release(act.time, other.number) or self.record.void.get(act)
+            return self.by_0_2_0(act.time, other.number) or self.record.void.get(act)
         return self.record.void.get(act)
 
 
@@ -549,8 +551,10 @@ class Holds(Judge):
     def _check_reason(self, host: Host) -> None:
         knows_ages = not self.world.commanded_at and not self.world.troubled(host, 0)
         copies = sum(map(is_stashed, self.record.disks[host.number].view))  # they go with their directories
-        doubt = IN_DOUBT if host.in_doubt else self.by_release(self.world.began, host.number)
+        doubt = IN_DOUBT if host.in_doubt else self.by_0_2_0(self.world.began, host.number)
         is_allowed = self._disks[host].allows_hold(knows_ages, copies)
+        if not is_allowed and host.release is Release.V0_3_0:  # it counts a deletion by another rule
+            doubt = doubt or OF_0_3_0
         self.check(is_allowed, f"{host.name} holds a deletion, but no large share of its tree is gone", doubt)
 
     def converged(self) -> None:
@@ -564,7 +568,7 @@ class Holds(Judge):
             contested = {act.path for act in self.record.acts if act.host != host.number and act.after is None}
             for found in disk.demanded_holds(outages, contested):
                 fault = f"{host.name} has not held the deletion of {found.gone} of {found.of} entries"
-                self.check(world.has_held(host.number, found.begin), fault, self.by_release(found.begin, host.number))
+                self.check(world.has_held(host.number, found.begin), fault, self.by_0_2_0(found.begin, host.number))
 
     def status_told(self, host: Host, status: Status) -> None:
         self._note(host, self.record.disks[host.number].view, len(self.record.acts))
@@ -583,7 +587,7 @@ class Holds(Judge):
         since = self.world.held_since.get(host, self.world.now) - 10 * SECOND
         recent = (act for act in self.record.acts if act.time > since)
         renames = [act for act in recent if act.host == host.number and act.moved]
-        if not host.released or len(renames) < MASS:
+        if not host.runs_0_2_0 or len(renames) < MASS:
             return None
         reason, host.in_doubt = "0.2.0 takes a directory swap for a rollback", True
         for act in renames:
@@ -600,8 +604,8 @@ class Holds(Judge):
         real = {act.path for act in deletions if not (act.moved and act.before in present - unscanned)}
         copies = {path for path in disk.view if is_stashed(path) and host.disk.is_orphan(path)}
         told = f"{host.name} holds {held.text!r}, with {held.told} sent"
-        by_release = self.by_release(self.world.held_since.get(host, self.world.began), host.number)
-        self.check(len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", doubt or by_release)
+        by_0_2_0 = self.by_0_2_0(self.world.held_since.get(host, self.world.began), host.number)
+        self.check(len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", doubt or by_0_2_0)
         resolved = {act.path for act in own if act.after is None and is_stashed(act.path)}
         missing = len({act.path for act in deletions} | copies) + len(resolved)
         self.check(held.gone <= min(missing, held.of), f"{told}, but users have deleted {missing}", doubt)
@@ -679,7 +683,7 @@ class Locks(Judge):
         for old in self._grants:
             if not old.released and (old.path in (*ancestors(path), path) or path in ancestors(old.path)):
                 self._check(old, host)
-        self._grants.append(Grant(host, path, self.world.now, not host.released))
+        self._grants.append(Grant(host, path, self.world.now, not host.runs_0_2_0))
         return self._grants[-1]
 
     def _was_alone(self, host: Host) -> bool:
@@ -687,7 +691,7 @@ class Locks(Judge):
         world = self.world
         restarts = (one.end or 0 for one in world.troubles if one.host is host and one.kind == "down")
         since = max(world.now - 3 * SECOND, *restarts)
-        current = (one for one in world.hosts if not one.released and one is not host)
+        current = (one for one in world.hosts if not one.runs_0_2_0 and one is not host)
         return world.troubled(host, since, "cut") or all(world.troubled(one, since, "cut", "down") for one in current)
 
     def _check(self, old: Grant, host: Host) -> None:
@@ -790,7 +794,7 @@ class Together(Judge):
             if not any(self.record.rivals(act)):
                 having = (one for one, disk in enumerate(self.record.disks) if disk.arrived & directory.bit)
                 relays = (one for one in having if self.record.is_behind(one, act))
-                doubt = self.record.void.get(act) or self.by_release(act.time, *relays) or self.world.names.excuse(act)
+                doubt = self.record.void.get(act) or self.by_0_2_0(act.time, *relays) or self.world.names.excuse(act)
                 lacking = (one for one in self.world.hosts if self.record.is_behind(one.number, act))
                 relaying = (one for one in lacking if self.record.disks[one.number].arrived & directory.bit)
                 if any(self.world.troubled(one, act.time, "full") for one in (host, *relaying)):
@@ -959,5 +963,5 @@ class Cost(Judge):
             for path in paths:
                 is_touched = is_copy(path) or not self._touched.isdisjoint((path, *ancestors(path)))
                 fault = f"{host.name} has examined {path}, which nobody has changed"
-                doubt = self.by_release(world.now, host.number)
+                doubt = self.by_0_2_0(world.now, host.number)
                 self.check(is_touched or view[path].content in self._written, fault, doubt)

@@ -19,11 +19,12 @@ from l2sync.schema.history import RestoreBeforeQuery
 from l2sync.schema.requests import Reply
 
 from . import busy_tree, disk, kernel
-from .host import CURRENT, Host
+from .host import Host
 from .judges import MASS, UNDONE
 from .kernel import SECOND
 from .permissions import USERS
 from .record import ERASED, ROLLED_BACK, Knowledge
+from .releases import Release
 from .scenario import Operation
 from .users import User
 from .world import Snapshot, World
@@ -231,7 +232,7 @@ class Faults:
         """Stop the agent in order. ``n``: start the current release then."""
         async with self._down(op, kill=False):
             if op.n:
-                self._host.package = CURRENT
+                self._host.release = Release.CURRENT
 
     async def exclude(self, op: Operation) -> None:
         """Restart the agent with the patterns in ``other``. ``n``: it is killed."""
@@ -242,7 +243,7 @@ class Faults:
     async def ignore(self, op: Operation) -> None:
         """Set `ignore` to the patterns in ``other``. ``n``: 0 by a reload, 1 by a restart, 2 after a kill."""
         host = self._host
-        if host.released:
+        if host.runs_0_2_0:
             return
         async with self._down(op, kill=op.n == 2) if op.n else host.power:
             host.ignore = op.other.split()
@@ -375,7 +376,7 @@ class Faults:
     async def wipe(self, op: Operation) -> None:
         """Remove the private directory, as `rsync --delete` onto the root does. Only what no other host has is lost."""
         host, record = self._host, self._world.record
-        if host.released:
+        if host.runs_0_2_0:
             return
         with self._world.trouble(host, "wiped"):
             shutil.rmtree(self._disk.root / disk.PRIVATE, ignore_errors=True)
@@ -389,7 +390,7 @@ class Faults:
             images = disk.take_image(self._disk.root), disk.take_image(self._disk.state)
             knowledge = world.record.disks[host.number].copy()
             replaced = world.record.replaced_unsent(host.number)
-            world.snapshots[host.number] = Snapshot(*images, knowledge, world.unsettled(host), host.package, replaced)
+            world.snapshots[host.number] = Snapshot(*images, knowledge, world.unsettled(host), replaced)
 
     def _replaced(self, knowledge: Knowledge, reason: str) -> None:
         """Tell the oracle that the tree is another one now."""
@@ -409,7 +410,7 @@ class Faults:
         What was unsent in the snapshot may count as new (docs/limits.md, "By design").
         """
         host, world = self._host, self._world
-        if host.number not in world.snapshots or host.released:
+        if host.number not in world.snapshots or host.runs_0_2_0:
             return
         async with self._down(op):
             if (snapshot := world.snapshots.get(host.number)) is not None:
@@ -482,7 +483,7 @@ class Faults:
         self._empty()
         disk.erase(self._disk.state, 0o700)
         self._world.snapshots.pop(host.number, None)
-        host.package, host.joining, host.in_doubt, host.joined_at = CURRENT, True, False, None
+        host.release, host.joining, host.in_doubt, host.joined_at = Release.CURRENT, True, False, None
         host.configure(invited)
 
     def _copy_tree(self, image: disk.Image) -> None:

@@ -118,7 +118,10 @@ class Record:
         self.found: set[Act] = set()
         """The acts that a host made before it first joined."""
         self.withheld = defaultdict[Act, list[State]](list)
-        """What agents have made of an act's result, because another host has opened a directory above it."""
+        """What agents have made of an act's result, because another host has opened a directory above it.
+
+        0.3.0 restricts files for further reasons.
+        """
 
     def add(self, host: int, now: int, change: Change, moved: bool = False, in_place: bool = False) -> Act:
         disk = self.disks[host]

@@ -10,7 +10,7 @@ from l2sync.node.queries.status_builder import MAX_NAMED
 from l2sync.schema.status import Status
 
 from .disk import is_copy, is_stashed, original_name
-from .judges import RELEASE, SMALL, Judge
+from .judges import OF_0_2_0, SMALL, Judge
 from .kernel import SECOND
 from .record import Act, Change
 
@@ -30,7 +30,7 @@ class Retention(Judge):
         self._lost_at: dict[Host, int] = {}
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
-        if not self.world.scenario.versions_kib or host.released:
+        if not self.world.scenario.versions_kib or host.runs_0_2_0:
             return
         disk, before = self._seen.get(host, (0, Counter()))
         now = host.disk.kept_paths()
@@ -68,7 +68,7 @@ class Copies(Judge):
         copies = {path: state for path, state in view.items() if ".conflict-" in path and not is_stashed(path)}
         counts = Counter(state.uid for path, state in copies.items() if original_name(path) == "duel")
         is_touched = any(is_copy(act.path) for act in self.record.acts)
-        doubt = RELEASE if host.released else "a user has changed or moved a copy" if is_touched else None
+        doubt = OF_0_2_0 if host.runs_0_2_0 else "a user has changed or moved a copy" if is_touched else None
         most = max(counts.values(), default=0)
         self.check(most <= limit, f"duel has {most} copies", doubt)
         is_named = any("duel has" in one.text for one in self._told[host].problems if one.code == "conflicts")
@@ -97,7 +97,9 @@ class Space(Judge):
             since = host.tight_since or 0
             earlier = (act for act in self.record.acts if act.time < since and act.after and act.host != host.number)
             is_admitted = any(not self.world.had_before(host, act, since) for act in earlier if act.after.size >= SMALL)
-            doubt = RELEASE if host.released else "the space was taken after its reservation" if is_admitted else None
+            doubt = (
+                OF_0_2_0 if host.runs_0_2_0 else "the space was taken after its reservation" if is_admitted else None
+            )
             self.check(holds, f"{host.name} has filled its disk", doubt)
 
     def _has_written(self, host: Host) -> bool:
@@ -112,7 +114,7 @@ class Space(Judge):
         for act in self.record.acts:
             is_small = act.before and act.before.kind == "file" and (act.after is None or act.after.size < SMALL)
             if is_small and not act.moved and since < act.time < world.now - self._LIMIT and act.path == "config":
-                doubt = self.by_release(since, host.number) or self.record.void.get(act)
+                doubt = self.by_0_2_0(since, host.number) or self.record.void.get(act)
                 if any(world.has_held(one.number, since) for one in world.hosts):
                     doubt = "a deletion is held"
                 self.check(not self.record.is_behind(host.number, act), f"{host.name} still lacks {act}", doubt)
@@ -127,7 +129,7 @@ class Mounts(Judge):
         for inode in host.mounted_inodes.copy():
             is_there = inode in host.disk.inodes.values()
             fault = f"writes through a mount on {host.name} would be lost"
-            self.check(is_there, fault, RELEASE if host.released else None)
+            self.check(is_there, fault, OF_0_2_0 if host.runs_0_2_0 else None)
             if not is_there:
                 host.mounted_inodes.discard(inode)
 
@@ -148,7 +150,7 @@ class Cards(Judge):
     def is_due(self, since: int) -> bool:
         """Whether a jam has lasted long enough, and is the only trouble."""
         troubles = sum(one.lasted_until(since - 30 * SECOND) for one in self.world.troubles)
-        return self.world.now - since >= self._NOTICE and troubles == 2 and not self.world.scenario.released
+        return self.world.now - since >= self._NOTICE and troubles == 2 and not self.world.scenario.has_0_2_0
 
     def jammed(self, host: Host, since: int, status: Status) -> None:
         has_standby = host.standby_port is not None

@@ -11,7 +11,18 @@ from typing import TYPE_CHECKING
 
 from .acls import GROUP, of_mode
 from .disk import State, View, ancestors, is_copy, is_stashed
-from .judges import CHANGED_WHILE_STAGED, HOLDING, LINGERS, MASS, NOT_JOINED, RELEASE, Case, Judge, lingers_for_a_file
+from .judges import (
+    CHANGED_WHILE_STAGED,
+    HOLDING,
+    LINGERS,
+    MASS,
+    NOT_JOINED,
+    OF_0_2_0,
+    OF_0_3_0,
+    Case,
+    Judge,
+    lingers_for_a_file,
+)
 from .kernel import SECOND
 from .permissions import (
     SEARCH,
@@ -26,6 +37,7 @@ from .permissions import (
     union,
 )
 from .record import Act, Change, same_content, same_file
+from .releases import Release
 
 if TYPE_CHECKING:
     from .host import Host
@@ -41,15 +53,25 @@ def _files_at(view: View, paths: Iterable[str]) -> list[str]:
     return [path for path in files if path in tops or not tops.isdisjoint(ancestors(path))]
 
 
-def _by_release(judge: Judge, host: Host, path: str) -> str | None:
+def _by_0_2_0(judge: Judge, host: Host, path: str) -> str | None:
     """0.2.0 may give a file wrong rights on its own host, and pass on what it has made of it or a directory above."""
     world, places = judge.world, (path, *ancestors(path))
     origins = [act for place in places for act in judge.record.by_path[place] if act.time >= world.began]
     if not origins and not is_copy(path):
         return None
-    doubts = (judge.by_release(act.time, act.host) for act in origins)
-    merged = RELEASE if world.merged_by_release.intersection(places) else None
-    return judge.by_release(world.now, host.number) or merged or next(filter(None, doubts), None)
+    doubts = (judge.by_0_2_0(act.time, act.host) for act in origins)
+    merged = OF_0_2_0 if world.merged_by_0_2_0.intersection(places) else None
+    return judge.by_0_2_0(world.now, host.number) or merged or next(filter(None, doubts), None)
+
+
+def _by_old_agent(judge: Judge, host: Host, path: str) -> str | None:
+    """0.3.0 is judged where users have never changed any rights. What new hosts make of its work is always judged."""
+    if host.release is not Release.V0_3_0:
+        return _by_0_2_0(judge, host, path)
+    record = judge.record
+    histories = ([act.after for act in record.by_path[place] if act.after] for place in (path, *ancestors(path)))
+    has_varied = any(len({(state.kind, state.rights) for state in states}) > 1 for states in histories)
+    return OF_0_3_0 if judge.world.now >= judge.world.began and (has_varied or is_copy(path)) else None
 
 
 def _by_accident(judge: Judge, path: str, state: State) -> str | None:
@@ -97,7 +119,7 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     is_unguarded = any(one.uid not in (0, here.uid) or one.mode & 0o022 for one in above)
     theirs = [act for act in record.by_path[path] if act.host != host.number and act.after is not None]
     takeovers = [act for act in theirs if act.after.uid != here.uid and admitted(act.after) - admitted(here)]
-    unproven = {act for act in theirs if world.hosts[act.host].was_released(act.time)}
+    unproven = {act for act in theirs if world.hosts[act.host].ran(Release.V0_2_0, act.time)}
     unproven |= {act for act in theirs if world.troubled(world.hosts[act.host], act.time, "replaced")}
     made = [act for act in theirs if not act.in_place or act in unproven]
     made = [act for act in made if any(_leads_to(act, one) for one in takeovers)]
@@ -126,8 +148,11 @@ class Given(Judge):
             if after is not None and not is_stashed(path):
                 is_own = host.excludes(path)  # no version arrives there, and so no merge
                 holds = self._note_withheld(host, path, before, after) or (not is_own and self._is_given(path, after))
-                doubt = _by_release(self, host, path) or (None if holds else _by_accident(self, path, after))
+                doubt = _by_old_agent(self, host, path) or (None if holds else _by_accident(self, path, after))
                 self.check(holds, f"{host.name} has {path or '.'} = {after}, with rights that no user gave", doubt)
+                if not holds and doubt == OF_0_3_0:  # to a new host, that is a change of rights like any other
+                    for act in self._acts_of(path):
+                        self.record.withheld[act].append(after)
 
     def _acts_of(self, path: str) -> list[Act]:
         """The acts at a path, and those of the file whose copy it is."""
@@ -185,9 +210,9 @@ class Access(Judge):
             if current := [act for act in acts if not any(one.follows(act) and self._was_sent(one) for one in firm)]:
                 sources = [state for act in current for state in self.record.rights_sources(act)]
                 refused = always_admitted(sources) - admitted(after)
-                doubt = _by_release(self, host, path) or (_by_accident(self, path, after) if refused else None)
+                doubt = _by_old_agent(self, host, path) or (_by_accident(self, path, after) if refused else None)
                 if after.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
-                    doubt = doubt or self.by_release_at(self.world.began, path)
+                    doubt = doubt or self.by_0_2_0_at(self.world.began, path)
                     doubt = doubt or (self._by_lost_state(after, acts, current) if refused else None)
                 is_rejoining = refused and all(_precedes_rejoin(self.world, act) for act in current)
                 doubt = doubt or (NOT_JOINED if is_rejoining else None)
@@ -233,19 +258,22 @@ class Prompt(Judge):
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         for path, _, after in changes:
             for act in self.record.by_path[path]:
-                if act.is_of_rights and after is not None and after.rights == act.after.rights:
+                results = (act.after, *self.record.withheld.get(act, ())) if act.is_of_rights else ()
+                if after is not None and any(after.rights == result.rights for result in results):
                     self._arrivals.setdefault((host.number, act), self.world.now)
 
     def converged(self) -> None:
         world, scenario = self.world, self.world.scenario
-        is_slow = scenario.loss or scenario.slow_jobs or scenario.rate_mbit or scenario.hashing_ms or scenario.released
+        is_slow = scenario.loss or scenario.slow_jobs or scenario.rate_mbit or scenario.hashing_ms or scenario.has_0_2_0
         if is_slow or any(one.kind != "open" for one in world.troubles) or world.commanded_at:
             return
         for act in filter(self._is_undisputed, self.record.acts):
-            times = [
-                self._arrivals.get((host.number, act), world.now) for host in world.hosts if host.number != act.host
-            ]
-            self.check(max(times) - act.time < self._LIMIT, f"{act} has taken {(max(times) - act.time) / SECOND:.1f} s")
+            self.check_all(self._case(host, act) for host in world.hosts if host.number != act.host)
+
+    def _case(self, host: Host, act: Act) -> Case:
+        took = self._arrivals.get((host.number, act), self.world.now) - act.time
+        doubt = OF_0_3_0 if host.is_old else None
+        return took < self._LIMIT, f"{act} has taken {took / SECOND:.1f} s to {host.name}", doubt
 
     def _is_undisputed(self, act: Act) -> bool:
         """Whether an act changes rights, and since the start users have only written in place there and above it."""
@@ -276,11 +304,26 @@ class Merge(Judge):
             others = [act for act in rivals if not act.is_of_rights]
             if base.after.kind == "file" and others and all(act.after is None for act in others):
                 doubt = self._doubt(path, acts) or (self._of_mass_deletion(others) if path in view else None)
+                if path in view and self._is_mixed(rivals):
+                    doubt = doubt or "0.3.0 takes a change of rights for an edit, which beats a deletion"
                 self.check(path not in view, f"a change of rights has beaten {others[0]}", doubt)
             elif all(act.in_place and act.before != act.after for act in rivals) and _has_kind(view, base):
                 doubt = self._doubt(path, acts) or _by_accident(self, path, view[path])
-                cases = (*self._of_content(view, base, others), *_of_rights(view[path], base, rivals))
+                if self._is_mixed(rivals):
+                    cases = tuple(self._of_mixed_versions(view[path], base, rivals))
+                else:
+                    cases = (*self._of_content(view, base, others), *_of_rights(view[path], base, rivals))
                 self.check_all((holds, f"{path or '.'} {fault}", doubt or excuse) for holds, fault, excuse in cases)
+
+    def _is_mixed(self, rivals: list[Act]) -> bool:
+        return any(host.ran(Release.V0_3_0, rivals[0].time) for host in self.world.hosts)
+
+    def _of_mixed_versions(self, state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
+        """Until all hosts are upgraded, one side may win with all its rights, and an edit may become a copy."""
+        sources = [source for act in _heads(rivals) for source in self.record.rights_sources(act)]
+        yield is_merge(state, sources), f"is {state}, which has the rights of neither side", None
+        for edit in _heads([act for act in rivals if not act.is_of_rights]) if base.after.kind == "file" else ():
+            yield self.record.disks[0].holds(edit), f"has lost {edit}", None
 
     def _of_mass_deletion(self, deletions: list[Act]) -> str | None:
         """The exemption for deletions that are so many that their host waits before it sends them."""
@@ -302,7 +345,7 @@ class Merge(Judge):
             yield not (copies and is_first), f"has the copy {copies[:1]}, although no edits were concurrent", excuse
 
     def _doubt(self, path: str, acts: list[Act]) -> str | None:
-        releases = (self.by_release(self.world.began, host) for host in self.world.scenario.released)
+        releases = (self.by_0_2_0(self.world.began, host) for host in self.world.scenario.released)
         inodes = ("a host's disk was replaced just before, so its index knows no inode" for _ in self._unindexed(acts))
         return next(filter(None, (*map(self.record.void.get, acts), *releases, *inodes)), None)
 
@@ -418,7 +461,7 @@ class Disclosure(Judge):
                 self._readers[view[path].secret] |= readers(view, path)
             gained = readers(view, path) - self._readers[view[path].secret]
             safe = not gained or view[path].secret in resolved
-            doubt = _by_release(self, host, path) or (None if safe else self._excuse(host, path, gained))
+            doubt = _by_old_agent(self, host, path) or (None if safe else self._excuse(host, path, gained))
             self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
             self._readers[view[path].secret] |= gained
 

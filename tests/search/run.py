@@ -9,7 +9,6 @@ import signal
 import sys
 import traceback
 from collections.abc import Awaitable, Callable
-from contextlib import ExitStack
 from enum import Enum
 from functools import partial
 from importlib import import_module
@@ -18,18 +17,20 @@ from typing import Any, NoReturn
 
 import structlog
 import trio
+from msgspec.structs import replace
 
+from l2sync.base.transitions import observed
 from l2sync.schema.status import Status
 
 from . import kernel
 from .disk import ancestors
-from .host import CURRENT, Host, current_agent, replace_io
+from .host import Host, current_agent, replace_io
 from .ignoring_hosts import IgnoringWorld
 from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
 from .partial_hosts import PartialWorld
+from .releases import Release
 from .rights_judges import would_hand_over
-from .runner import RELEASED
 from .scenario import Operation, Outcome, Scenario
 from .simulated_hashing import SimulatedHashing
 from .simulated_names import has_names
@@ -55,8 +56,8 @@ def prepare(warm_ups: int) -> None:
     """Do once what all runs need. A warm-up fills the libraries' caches, and more of them specialize more bytecode."""
     replace_io()
     os.umask(0o022)
-    for _ in range(warm_ups):
-        _run(_WARM_UP, lambda outcome: sys.exit(f"{outcome.judge}: {outcome.fault}"), _warm_up)
+    for scenario in (replace(_WARM_UP, release=Release.V0_3_0), *[_WARM_UP] * warm_ups):
+        _run(scenario, lambda outcome: sys.exit(f"{outcome.judge}: {outcome.fault}"), _warm_up)
 
 
 def run(scenario: Scenario, finish: Callable[[Outcome], NoReturn]) -> None:
@@ -81,10 +82,7 @@ def _run(scenario: Scenario, finish: Callable[[Outcome], NoReturn], main: Callab
     scheduling._r.seed(scenario.seed)  # noqa: SLF001
     structlog.configure([partial(_log, world)], structlog.make_filtering_bound_logger(logging.INFO))
     signal.signal(signal.SIGPROF, lambda _, frame: world.fail("errors", "no end: " + _stack(frame)))
-    with ExitStack() as stack:
-        for package in (CURRENT, RELEASED):
-            observed = import_module(f"{package}.base.transitions").observed
-            stack.enter_context(observed(partial(_transition, world, package)))
+    with observed(partial(_transition, world)):
         trio.run(_with_agents, main, world, clock=world.timeline, instruments=[world.timeline])
 
 
@@ -97,7 +95,7 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
     agent, error = current_agent(), fields.pop("exc_info", None)
     text = " ".join(str(value) if key == "event" else f"{key}={value}" for key, value in fields.items())
     world.note(agent.host.name if agent else "", f"  {level}: {text}")
-    if error and agent is not None and not agent.host.released:
+    if error and agent is not None and not agent.host.runs_0_2_0:
         error = error if isinstance(error, BaseException) else sys.exception()
         world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
     if agent and fields["event"] in ("waiting_at_start", "started"):
@@ -106,7 +104,7 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         agent.host.joined_at = world.now
     if agent and fields["event"] in ("peer_online", "peer_offline"):
         world.is_online[agent.host, fields["peer"]] = fields["event"] == "peer_online"
-    if agent and fields["event"] == "index_not_writable" and agent.host.released and agent.host.full:
+    if agent and fields["event"] == "index_not_writable" and agent.host.runs_0_2_0 and agent.host.full:
         world.index_refused.setdefault(agent.host.number, world.now)
     if agent and fields["event"] == "private_directory_restored":  # `chown -R` has cost it all that was staged
         if not any(
@@ -127,16 +125,15 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         world.hold_ended(agent.host, has_lapsed=fields["reason"].endswith("files are back"))
     if agent and fields["event"] == "peer_misbehaves":
         pair = (host for host in world.hosts if host is agent.host or host.name == fields["peer"])
-        if not any(host.released for host in pair):
+        if not any(host.runs_0_2_0 for host in pair):
             world.fail("errors", text)
     raise structlog.DropEvent
 
 
-def _transition(world: World, package: str, table: Any, before: Enum, after: Enum) -> None:
-    if package == CURRENT:
-        world.transitions.add(transition := f"{table.name}: {before.name} to {after.name}")
-        if not table.allows(before, after):
-            world.fail("errors", f"a transition that its table lacks: {transition}")
+def _transition(world: World, table: Any, before: Enum, after: Enum) -> None:
+    world.transitions.add(transition := f"{table.name}: {before.name} to {after.name}")
+    if not table.allows(before, after):
+        world.fail("errors", f"a transition that its table lacks: {transition}")
 
 
 async def _with_agents(main: Callable[[World], Awaitable[None]], world: World) -> None:
@@ -166,7 +163,7 @@ async def _play(world: World) -> None:
     await first.start()
     for host in others:
         world.agent_worked(host, commanded=False)
-        host.configure(invited=not host.released)
+        host.configure(invited=not host.runs_0_2_0)
         await host.start()
     await _converge(world, 0)
     world.began = world.now

@@ -15,11 +15,10 @@ from pathlib import Path
 import msgspec
 
 from .loader import ROOT
+from .releases import COMMITS
 from .scenario import Outcome, Scenario
 
-RELEASED = "l2sync_0_2_0"
-"""The name under which the package of 0.2.0 is imported."""
-_ARCHIVE = ROOT / "tests/integration/released/dc18690b.tar.xz"
+_ARCHIVES = ROOT / "tests/integration/released"
 _SOURCE = Path(__file__).with_name("preload.c")
 _BUILD = ROOT / ".venv/search"
 
@@ -36,7 +35,9 @@ class Runner:
         if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 13):
             raise Unavailable("Linux 6.13")  # before, each step of the clock would wait for a tick of the kernel
         _BUILD.mkdir(exist_ok=True)
-        environment = {"LD_PRELOAD": str(_preload()), "PYTHONHASHSEED": "0", "PYTHONPATH": str(_released())}
+        for release, commit in COMMITS.items():
+            _unpack(commit, release.package)
+        environment = {"LD_PRELOAD": str(_preload()), "PYTHONHASHSEED": "0", "PYTHONPATH": str(_BUILD)}
         self._process = subprocess.Popen(
             [sys.executable, "-m", "tests.search.server", plant or "", "measure" * measure],
             cwd=ROOT,
@@ -87,20 +88,22 @@ def _preload() -> Path:
     return library
 
 
-def _released() -> Path:
-    """Unpack 0.2.0 under another name, so that both releases can be imported. Returns the directory above it."""
-    if not (_BUILD / RELEASED).exists():
-        with tempfile.TemporaryDirectory(dir=_BUILD) as scratch, tarfile.open(_ARCHIVE) as archive:
+def _unpack(commit: str, package: str) -> None:
+    """Unpack an old release under another name, so that it can be imported beside the others."""
+    if not (_BUILD / package).exists():
+        with (
+            tempfile.TemporaryDirectory(dir=_BUILD) as scratch,
+            tarfile.open(_ARCHIVES / f"{commit}.tar.xz") as archive,
+        ):
             for member in archive:
                 if member.name.endswith(".py") and (content := archive.extractfile(member)) is not None:
                     file = Path(scratch, member.name)
                     file.parent.mkdir(parents=True, exist_ok=True)
                     file.write_text(
-                        re.sub(r"(?m)^( *(?:from|import) )l2sync\b", rf"\1{RELEASED}", content.read().decode())
+                        re.sub(r"(?m)^( *(?:from|import) )l2sync\b", rf"\1{package}", content.read().decode())
                     )
             try:
-                Path(scratch, "l2sync").rename(_BUILD / RELEASED)
+                Path(scratch, "l2sync").rename(_BUILD / package)
             except OSError:
-                if not (_BUILD / RELEASED).exists():  # else another process was faster
+                if not (_BUILD / package).exists():  # else another process was faster
                     raise
-    return _BUILD

@@ -7,6 +7,8 @@ from typing import Literal
 
 import msgspec
 
+from .releases import Release
+
 
 class Operation(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """What a user or an administrator does on a host, or a fault. `operations` says what the fields mean for each."""
@@ -40,7 +42,9 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """What makes the tree on host 0, before any agent starts."""
     operations: tuple[Operation, ...] = ()
     released: tuple[int, ...] = ()
-    """The hosts that begin with the agent of 0.2.0."""
+    """The hosts that begin with an old agent."""
+    release: Release = Release.V0_2_0
+    """The release of the old agents."""
     aside: bool = False
     """Whether conflict copies are stored aside."""
     loss: float = 0.0
@@ -67,6 +71,10 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """If set, each host's `exclude`, with spaces between the patterns. `partial_hosts` then judges the run."""
     ignores: tuple[str, ...] = ()
     """The same for `ignore`, and `ignoring_hosts`. The ignore files of all users are obeyed."""
+
+    @property
+    def has_0_2_0(self) -> bool:
+        return bool(self.released) and self.release is Release.V0_2_0
 
     def save(self, file: Path) -> None:
         """Write it with one line for each operation."""

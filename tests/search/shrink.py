@@ -30,7 +30,7 @@ def _simpler(scenario: Scenario) -> Iterator[Scenario]:
         if value := getattr(scenario, name):
             yield replace(scenario, **{name: type(value)()})
     used = {op.host for op in operations} | set(scenario.released)
-    for gone in range(1, scenario.hosts) if scenario.hosts > 2 else ():
+    for gone in range(1, scenario.hosts) if scenario.hosts > max(2, len(scenario.released) + 1) else ():
         if gone not in used:
             renumbered = tuple(replace(op, host=op.host - (op.host > gone)) for op in operations)
             released = tuple(host - (host > gone) for host in scenario.released)

@@ -9,9 +9,8 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
-from l2sync.store.scan import background_reads, file_hasher
-
 from .kernel import MS
+from .releases import SINCE_0_3_0
 from .simulated_io import Process
 
 LARGE = 100_000
@@ -27,10 +26,12 @@ class SimulatedHashing:
         self._pending: dict[futures.Future[Any], Callable[[], None]] = {}
 
     def install(self) -> None:
-        """Change the current release for the rest of this process."""
-        file_hasher.BACKGROUND = LARGE
-        background_reads.threading = SimpleNamespace(Thread=self._thread, Event=background_reads.threading.Event)
-        background_reads.wait = self._wait
+        """Change the releases for the rest of this process."""
+        for release in SINCE_0_3_0:
+            release.module("store.scan.file_hasher").BACKGROUND = LARGE
+            reads = release.module("store.scan.background_reads")
+            reads.threading = SimpleNamespace(Thread=self._thread, Event=reads.threading.Event)
+            reads.wait = self._wait
 
     def _thread(self, target: Callable[..., None], args: tuple[Any, ...], **_: object) -> SimpleNamespace:
         process, (job, _path, directory, _reading) = self._working(), args

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING
 import trio
 from msgspec.structs import replace
 
-from l2sync.modtree import Account
-from l2sync.store.owners import accounts, name_service
+from l2sync.store.owners import accounts
 from l2sync.store.owners.name_service import Answer, Question
 
 from .disk import PRIVATE, ancestors, is_copy
@@ -20,6 +19,7 @@ from .judges import Judge
 from .kernel import MS, SECOND
 from .permissions import USERS
 from .record import Act, Change, same_content
+from .releases import SINCE_0_3_0
 from .scenario import Operation, Scenario
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ _SHARE = 0.05
 
 def has_names(scenario: Scenario) -> bool:
     """Whether a scenario's trees have their owners by name. 0.2.0 can't sync such a tree."""
-    return not scenario.released and any(op.do == OUTAGE for op in scenario.operations)
+    return not scenario.has_0_2_0 and any(op.do == OUTAGE for op in scenario.operations)
 
 
 def with_name_outage(scenario: Scenario) -> Scenario:
@@ -68,10 +68,13 @@ class SimulatedNames:
         """By host: what its service does, and until when (ns)."""
 
     def install(self) -> None:
-        """Change the current release for the rest of this process."""
-        name_service.start, name_service.wait = self._start, _wait
+        """Change the releases for the rest of this process."""
         # Most outages are shorter than the real lifetime, and would go unnoticed.
-        accounts.LIFETIME = Random(f"lifetime {self._world.scenario.seed}").choice((SECOND, SECOND, accounts.LIFETIME))
+        lifetime = Random(f"lifetime {self._world.scenario.seed}").choice((SECOND, SECOND, accounts.LIFETIME))
+        for release in SINCE_0_3_0:
+            service = release.module("store.owners.name_service")
+            service.start, service.wait = self._start, _wait
+            release.module("store.owners.accounts").LIFETIME = lifetime
         self._world.judges.append(Moves(self._world))
 
     async def outage(self, host: Host, op: Operation) -> None:
@@ -89,7 +92,8 @@ class SimulatedNames:
 
     def _start(self, question: Question) -> Future[Answer]:
         world, future = self._world, Future[Answer]()
-        number = int(question.name[1:]) if isinstance(question, Account) else question.number
+        is_name = isinstance(question, world.working.release.module("modtree").Account)
+        number = int(question.name[1:]) if is_name else question.number
         kind, end = next((one for one in self._outages[world.working.host] if one[1] > world.now), (None, 0))
         found = None if kind in (FAILS, DENIES) else (b"u%d" % number, number)
         answer = partial(_answer, future, found, "Connection refused" if kind == FAILS else "")

@@ -8,11 +8,9 @@ from random import Random
 from typing import Any
 
 from l2sync.node.receive import incoming_batch
-from l2sync.store.commit import new_files
-from l2sync.store.scan import scan_session
-from l2sync.store.staging import io_threads, pending_io, prepare, staging
 
 from .kernel import MS
+from .releases import SINCE_0_3_0, Release
 from .simulated_io import Process
 
 
@@ -25,12 +23,17 @@ class SimulatedStaging:
         self._pending: dict[Future[Any], Callable[[], Any]] = {}
 
     def install(self) -> None:
-        """Change the current release for the rest of this process."""
-        io_threads.ThreadPool.submit = staticmethod(self._submit)
-        pending_io.wait = self._wait
+        """Change the releases for the rest of this process."""
+        for release in SINCE_0_3_0:
+            module = release.module
+            module("store.staging.io_threads").ThreadPool.submit = staticmethod(self._submit)
+            module("store.staging.pending_io").wait = self._wait
+            if self._max_delay:
+                module("store.staging.staging").MIN_CHUNKS = module("store.staging.prepare").MIN_CHUNKS = 1
+                module("store.commit.new_files").MIN_ENTRIES = 1
+                module("store.staging.pending_io").LARGE = module("store.scan.scan_session").FEW = 0
         if self._max_delay:
-            staging.MIN_CHUNKS = prepare.MIN_CHUNKS = new_files.MIN_ENTRIES = incoming_batch.FEW_ENTRIES = 1
-            pending_io.LARGE = scan_session.FEW = 0
+            incoming_batch.FEW_ENTRIES = Release.V0_3_0.module("node.batches.incoming_batch").FEW_ENTRIES = 1
 
     def _submit(self, job: Callable[[], Any], size: int = 0) -> Future[Any]:
         process, future = self._working(), Future[Any]()

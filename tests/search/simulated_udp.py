@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import socket
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from itertools import groupby
 
 from l2sync.base.peer_address import DEFAULT_UDP_PORT
 from l2sync.frames.beacon import BEACON_MAGIC, BEACON_SIZE
 from l2sync.link import Received, ReceivedRun
 from l2sync.link.udp.endpoint import Endpoint, multicast_groups, pack_endpoint
-from l2sync.native import gather
+from l2sync.native import FrameRun
 
 from .kernel import MS
 from .simulated_io import Switch
@@ -37,7 +37,17 @@ class SimulatedUdpSocket:
 
     name = f"UDP port {DEFAULT_UDP_PORT}"
 
-    def __init__(self, switch: Switch, port: int, hosts: int, cluster_tag: bytes, has_multicast: bool) -> None:
+    def __init__(
+        self,
+        switch: Switch,
+        port: int,
+        hosts: int,
+        cluster_tag: bytes,
+        has_multicast: bool,
+        gather: Callable[..., FrameRun],
+    ) -> None:
+        """``gather``: that function of the agent's release."""
+        self._gather = gather
         self.mtu = switch.segment.rules.mtu - _HEADERS
         self.group = pack_endpoint(str(multicast_groups(cluster_tag)[0]), DEFAULT_UDP_PORT) if has_multicast else None
         self._switch, self._port, self._tag = switch, port, cluster_tag
@@ -102,7 +112,7 @@ class SimulatedUdpSocket:
         for source, group in groupby(taken, key=lambda one: one[1]):
             datagrams, at = list(group), 0
             while at < len(datagrams):
-                run = gather(datagrams, at)
+                run = self._gather(datagrams, at)
                 received.append((run if len(run) > 1 else run[0], source))
                 at += len(run)
         return received

@@ -11,6 +11,7 @@ from tests.search import acls
 from tests.search.disk import State
 from tests.search.permissions import admitted, is_withheld
 from tests.search.record import Record
+from tests.search.releases import Release
 from tests.search.rights_judges import Access, Given, Merge
 from tests.search.scenario import Scenario
 
@@ -28,12 +29,13 @@ def faults_of(judge, changes, result):
     """Each host's user changes FILE in place, and then each agent puts ``result`` there. None is a deletion."""
     record, faults = Record(2), []
     disk = SimpleNamespace(changed_while_staged=set())
-    hosts = [SimpleNamespace(number=n, name=f"h{n}", disk=disk, was_released=lambda _: False) for n in range(2)]
+    hosts = [SimpleNamespace(number=n, name=f"h{n}", disk=disk, ran=lambda *_: False) for n in range(2)]
     for host in hosts:
-        vars(host).update(joining=False, in_doubt=False, excludes=lambda _: False, has_excluded=lambda _: False)
+        host.release, host.joining, host.in_doubt = Release.CURRENT, False, False
+        vars(host).update(excludes=lambda _: False, has_excluded=lambda _: False)
     counters = {name: Counter() for name in ("exempt", "excused", "judged")}
     world = SimpleNamespace(record=record, hosts=hosts, scenario=Scenario(0), began=0, now=3, troubles=[], **counters)
-    world.fail, world.merged_by_release = lambda _, fault: faults.append(fault), set()
+    world.fail, world.merged_by_0_2_0 = lambda _, fault: faults.append(fault), set()
     record.user_changed(0, 1, {"f": FILE}, set(), set())
     record.agent_changed(1, {"f": FILE})
     for number, state in enumerate(changes):

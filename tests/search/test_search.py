@@ -11,9 +11,10 @@ import pytest
 from msgspec.structs import replace
 
 from .__main__ import main
-from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate
+from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate, with_old_agents
 from .loader import ROOT
 from .plants import PLANTS
+from .releases import Release
 from .runner import Runner, Unavailable
 from .scenario import Scenario
 
@@ -72,6 +73,20 @@ def test_scenarios_with_point_in_time_restores_keep_all_promises(runner: Runner,
     """To shrink one that fails: tools/search --undo --from SEED --seeds 1"""
     for number in range(seed, seed + SEEDS_PER_TEST):
         assert_passes(runner, make_undo(number))
+
+
+@pytest.mark.seeds(quick=1, deep=40, step=SEEDS_PER_TEST)
+def test_scenarios_beside_0_3_0_keep_all_promises(runner: Runner, seed: int) -> None:
+    """To shrink one that fails: tools/search --old 0.3.0 --from SEED --seeds 1"""
+    for number in range(seed, seed + SEEDS_PER_TEST):
+        assert_passes(runner, with_old_agents(make(number), Release.V0_3_0))
+
+
+@pytest.mark.system
+@pytest.mark.slow
+def test_the_summary_counts_the_scenarios_of_each_old_release(runner, capsys):
+    assert main(["--old", "0.3.0", "--seeds", "2", "--unguided"]) == 0
+    assert "0 with an agent of 0.2.0, 2 with an agent of 0.3.0" in capsys.readouterr().out
 
 
 @pytest.mark.slow

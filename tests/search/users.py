@@ -65,7 +65,7 @@ class User:
 
         ``private``: enter `.l2sync`, except beside an agent of 0.2.0, which would pause until a person moves it away.
         """
-        place, private = self._place(path), private and not self._host.released
+        place, private = self._place(path), private and not self._host.runs_0_2_0
         if parents_first:
             yield place
         for name in sorted(os.listdir(place)) if _is_directory(place) else ():

@@ -57,7 +57,6 @@ class Snapshot:
     state: Image
     knowledge: Knowledge
     unsettled: list[str]
-    package: str
     replaced_unsent: list[Act]
 
 
@@ -78,9 +77,9 @@ class World:
         """When the cluster was first in sync, and the operations began."""
         self.commanded_at = 0
         """When a command last began, or a hold ended."""
-        self.changed_by_release: dict[str, int] = {}
+        self.changed_by_0_2_0: dict[str, int] = {}
         """By path: when it, or a name in it, last changed on a host with 0.2.0."""
-        self.merged_by_release: set[str] = set()
+        self.merged_by_0_2_0: set[str] = set()
         """The paths at which 0.2.0 has put something else than the next act of a user."""
         self.snapshots: dict[int, Snapshot] = {}
         self.frames = deque[bytes](maxlen=200)
@@ -192,7 +191,7 @@ class World:
         if moved and not self._is_watched(host, acts, before):
             self.unwatched.update(act for act in acts if act.moved)
         self._note_inodes(host, before)
-        self._note_release(host, (act.path for act in acts))
+        self._note_0_2_0(host, (act.path for act in acts))
         for act in acts:
             host.note(f"    act {act.number}: {act.path or '.'} = {act.after or 'nothing'}")
             if host.joining:
@@ -204,9 +203,9 @@ class World:
                 judge.agent_changed(host, [(act.path, act.before, act.after) for act in acts], [])
         return acts
 
-    def _note_release(self, host: Host, paths: Iterable[str]) -> None:
-        for path in paths if host.released else ():
-            self.changed_by_release.update(dict.fromkeys((path, *ancestors(path)[-1:]), self.now))
+    def _note_0_2_0(self, host: Host, paths: Iterable[str]) -> None:
+        for path in paths if host.runs_0_2_0 else ():
+            self.changed_by_0_2_0.update(dict.fromkeys((path, *ancestors(path)[-1:]), self.now))
 
     def _note_inodes(self, host: Host, before: dict[str, int]) -> None:
         new = ((host, path, inode) for path, inode in host.disk.inodes.items() if before.get(path) != inode)
@@ -230,10 +229,10 @@ class World:
         self._note_inodes(host, before)
         for path, _, after in found:
             host.note(f"    the agent: {path or '.'} = {after or 'nothing'}")
-        self._note_release(host, (path for path, _, _ in found))
-        if host.released and self.now >= self.began:
+        self._note_0_2_0(host, (path for path, _, _ in found))
+        if host.runs_0_2_0 and self.now >= self.began:
             rivals = (act.path for act in arrived if any(map(act.is_concurrent, self.record.rivals(act))))
-            self.merged_by_release.update({path for path, _, _ in found} - {act.path for act in arrived}, rivals)
+            self.merged_by_0_2_0.update({path for path, _, _ in found} - {act.path for act in arrived}, rivals)
         for act in arrived:
             self._arrivals[host, act] = self.now
             self.first_arrivals.setdefault((host, act), self.now)
@@ -299,7 +298,7 @@ class World:
     def needing_full_scan(self) -> dict[Host, str]:
         """The hosts that may know of a change only after a full scan, each with the reason."""
         filled = (self.hosts[op.host] for op in self.scenario.operations if op.do == "fill" and op.other)
-        return {host: "0.2.0 needs a full scan after its index was full" for host in filled if host.released}
+        return {host: "0.2.0 needs a full scan after its index was full" for host in filled if host.runs_0_2_0}
 
     def troubled(self, host: Host, since: int, *kinds: str) -> bool:
         """Whether a host has had trouble since a time: of one of these kinds, or of any."""
@@ -345,8 +344,8 @@ class World:
 
         0.2.0 may also miss the time that its own commit gives a directory whose entry its full index has refused.
         """
-        for host in set(hosts).intersection(self.scenario.released):
-            if self.changed_by_release.get(directory, -1) >= self.index_refused.get(host, sys.maxsize) - judges.HOLDING:
+        for host in set(hosts).intersection(self.scenario.released) if self.scenario.has_0_2_0 else ():
+            if self.changed_by_0_2_0.get(directory, -1) >= self.index_refused.get(host, sys.maxsize) - judges.HOLDING:
                 return True
             gone = {act.path for act in self.record.acts if act.host == host and act.after is None}
             back = gone.intersection(self.record.disks[host].view)
