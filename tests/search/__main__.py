@@ -18,6 +18,7 @@ from random import Random
 import msgspec
 
 from . import ignoring_hosts, rights_judges  # noqa: F401 (the summary lists all subclasses of Judge)
+from .exemptions import Exemption
 from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate, with_old_agents
 from .judges import Judge
 from .loader import MEASURED
@@ -53,6 +54,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     add("--old", choices=old, metavar="RELEASE", help=f"give all new scenarios agents of {' or '.join(old)}")
     add("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
     add("--plants", action="store_true", help="list the bugs that can be planted")
+    add("--exemptions", action="store_true", help="list the exemptions, and why a user would accept each")
     add("--replay", type=Path, metavar="FILE", help="run one stored scenario, and print its history")
     add("--effects", action="store_true", help="add each node's scans, versions, batches and commits to a history")
     add("--shrink", type=Path, metavar="FILE", help="shrink a stored scenario that fails, in place")
@@ -223,6 +225,7 @@ class Search:
             print(f"  {judge:12} {share}")
             for key, count in reasons.items():
                 print(f"  {'':12}   {count} exempt, {self._excused[key]} would fail: {key.partition(': ')[2]}")
+        self._summarize_exemptions()
         flags = self._taken.to_bytes(len(self._branches), "little")
         missed = [branch for branch, taken in zip(self._branches, flags, strict=True) if not taken]
         for package in MEASURED:
@@ -233,6 +236,15 @@ class Search:
         if self._arguments.coverage is not None:
             missed.sort(key=lambda branch: [int(part) if part.isdigit() else part for part in re.split("[: ]", branch)])
             self._arguments.coverage.write_text("".join(f"{branch}\n" for branch in missed))
+
+    def _summarize_exemptions(self) -> None:
+        applied, needed = ({key.partition(": ")[2] for key in +counts} for counts in (self._exempt, self._excused))
+        print(
+            f"  {len(Exemption)} exemptions: {len(applied)} applied, and {len(needed)} covered a case that would fail"
+        )
+        for exemption in Exemption:
+            if exemption.situation not in applied:
+                print(f"    never applied: {exemption}")
 
 
 def _replay(file: Path, plant: str | None, shrinking: bool, effects: bool) -> int:
@@ -266,6 +278,10 @@ def main(given: Sequence[str] | None = None) -> int:
     if arguments.plants:
         for name, plant in sorted(PLANTS.items()):
             print(f"{name:20} {plant.about}")
+        return 0
+    if arguments.exemptions:
+        print(*(f"{exemption}\n    {exemption.justification}" for exemption in Exemption), sep="\n")
+        print(f"{len(Exemption)} exemptions")
         return 0
     try:
         if (file := arguments.replay or arguments.shrink) is not None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from .exemptions import Exemption
 from .judges import Judge
 from .kernel import MS, SECOND
 from .record import Act, Change
@@ -55,10 +56,10 @@ class BusyTree(Judge):
             dangles = link is not None and link.content == gone.path
             self.check(not (dangles and is_behind), f"{host.name} has {gone} before the link", self.doubt())
 
-    def doubt(self) -> str | None:
+    def doubt(self) -> Exemption | None:
         """Other operations may end in what only an administrator can decide."""
         is_pure = all(op.do in (BUSY_LOGS, "deploy", "remove", *_FAULTS) for op in self.world.scenario.operations)
-        return None if is_pure else "a mutation has added other operations"
+        return None if is_pure else Exemption.MUTATED
 
     def lacking(self) -> list[str]:
         """The paths besides the logs that not all hosts have alike."""

@@ -10,6 +10,7 @@ from typing import NoReturn
 
 from . import judges
 from .disk import IGNORE_FILE, State, View, ancestors, is_copy, is_stashed
+from .exemptions import Exemption
 from .host import Host
 from .kernel import SECOND
 from .operations import act_at_once
@@ -21,7 +22,6 @@ _READING = SECOND
 """How long an agent that is in no trouble may take to learn of a rule."""
 _ARRIVING = 5 * SECOND
 """How long a path may then take to be compared anew."""
-_UNREPORTED = "a write through an ignored hard link waits for a full scan"
 
 
 class Rules(dict[str, tuple[str, ...]]):
@@ -165,9 +165,9 @@ class Ignored(judges.Judge):
             is_unwanted = self._history.surely_ignores(host, path, after, writes[0].time)
             self.check(not is_unwanted, f"{host.name} has got {path} = {after}, which it ignores")
 
-    def _is_seeded(self, since: int) -> str | None:
+    def _is_seeded(self, since: int) -> Exemption | None:
         is_replaced = any(self.world.troubled(host, since, "replaced") for host in self.world.hosts[1:])
-        return "a new host may have been copied from the writer's disk" if is_replaced else None
+        return Exemption.SEEDED if is_replaced else None
 
 
 class _TrueWords(judges.TrueWords):
@@ -183,8 +183,10 @@ class _TrueWords(judges.TrueWords):
     def _lacking(self, other: Host, host: Host, acts: list[Act]) -> Act | None:
         return super()._lacking(other, host, [act for act in acts if not self._is_ignored(act, host, other)])
 
-    def _doubt(self, other: Host, act: Act | None) -> str | None:
-        return _UNREPORTED if act is not None and self._history.is_unreported(act) else super()._doubt(other, act)
+    def _doubt(self, other: Host, act: Act | None) -> Exemption | None:
+        return (
+            Exemption.UNREPORTED if act is not None and self._history.is_unreported(act) else super()._doubt(other, act)
+        )
 
     def _is_ignored(self, act: Act, *hosts: Host) -> bool:
         is_removed = any(one.after is None for one in self.record.by_path[act.path])
@@ -229,11 +231,11 @@ class IgnoringWorld(World):
         self.rules.update(host)
         return acts
 
-    def needing_full_scan(self) -> dict[Host, str]:
+    def needing_full_scan(self) -> dict[Host, Exemption]:
         unreported = filter(self.rules.is_unreported, self.record.acts)
-        return super().needing_full_scan() | {self.hosts[act.host]: _UNREPORTED for act in unreported}
+        return super().needing_full_scan() | {self.hosts[act.host]: Exemption.UNREPORTED for act in unreported}
 
-    def difference(self, ignored: Container[str] = ()) -> str | None:
+    def difference(self, ignored: Container[str] = ()) -> Exemption | None:
         views = {host: self._comparable(host) for host in self.hosts}
         for pair in combinations(self.hosts, 2):
             rules, both = [self.rules.with_kept(host) for host in pair], [views[host] for host in pair]
@@ -263,8 +265,7 @@ class IgnoringWorld(World):
         if (is_wanted or reason.startswith("another host has replaced it")) and "not synced" in reason:
             for below, state in list(view.items()):
                 if path in (below, *ancestors(below)) and rules.hides(below, state):
-                    for counts in (self.exempt, self.excused):
-                        counts["convergence: the administrator removes an ignored file that is in the way"] += 1
+                    self.excuse_difference(Exemption.IGNORED_IN_THE_WAY)
                     act_at_once(host, Operation("remove", path=below))
 
 

@@ -15,6 +15,7 @@ from tests.rig.deletion_rule import DiskHistory, Entries
 from tests.rig.simulated_segment import Rules
 
 from .disk import State, View, ancestors, is_copy, is_stashed
+from .exemptions import Exemption
 from .kernel import MS, SECOND, START
 from .permissions import is_merge
 from .record import DESTROYED, Act, Change, Record, same_content
@@ -32,19 +33,8 @@ MASS = 20
 """Fewer deletions are never a mass deletion."""
 HOLDING = 5 * SECOND
 """How long deletions may wait before they are held."""
-UNWATCHED = "a rename that the kernel doesn't report can't be told from a write"
-NOT_JOINED = "a host that has not joined defers to the cluster"
-UNDONE = "undone by restore"
-OF_0_2_0 = "an agent of 0.2.0"
-OF_0_3_0 = "an agent of 0.3.0, on its own host"
-IN_DOUBT = "the tree is in doubt"
-HELD_RIGHTS = "a directory's new rights are held with a deletion"
-LOST_LIST = "content that was pushed behind a lost lock or updtree is sent again"
-PUSHED_EARLY = "content that was pushed with a rename is sent again to a host that was catching up"
 OUTAGES = "down", "cut", "pause", "stall", "full"
-LINGERS = "a directory lingers in place of a file, with the file's rights or its owner's alone"
-CHANGED_WHILE_STAGED = "a recursive change of rights has reached the file just before it got its name"
-Case = tuple[bool, str, str | None]
+Case = tuple[bool, str, Exemption | None]
 """Whether a promise holds, the fault if it doesn't, and the exemption that covers it."""
 
 
@@ -80,9 +70,10 @@ class Judge:
         recent = (act for act in above if act.time >= self.world.began and abs(act.time - file.time) < 60 * SECOND)
         return any(map(self.record.changes_rights, recent)) and self._mass_deleted(host, file.time)
 
-    def check(self, holds: bool, fault: str, exemption: str | None = None) -> None:
+    def check(self, holds: bool, fault: str, exemption: Exemption | None = None) -> None:
         """Count one case. One that an exemption covers is not judged, even if it holds: it could not have failed."""
         if exemption is not None:
+            assert isinstance(exemption, Exemption), exemption
             self.world.exempt[f"{self.name}: {exemption}"] += 1
             self.world.excused[f"{self.name}: {exemption}"] += not holds
             return
@@ -98,13 +89,15 @@ class Judge:
     def fail(self, fault: str) -> NoReturn:
         self.world.fail(self.name, fault)
 
-    def by_0_2_0(self, since: int, *hosts: int) -> str | None:
+    def by_0_2_0(self, since: int, *hosts: int) -> Exemption | None:
         """The exemption for a known fault of 0.2.0, if one of these hosts has run it since a time."""
-        return OF_0_2_0 if any(self.world.hosts[number].ran(Release.V0_2_0, since) for number in hosts) else None
+        return (
+            Exemption.OF_0_2_0 if any(self.world.hosts[number].ran(Release.V0_2_0, since) for number in hosts) else None
+        )
 
-    def by_0_2_0_at(self, since: int, *paths: str) -> str | None:
+    def by_0_2_0_at(self, since: int, *paths: str) -> Exemption | None:
         """That exemption, if 0.2.0 has had a change at or directly in one of these paths since a time."""
-        return OF_0_2_0 if any(self.world.changed_by_0_2_0.get(path, -1) >= since for path in paths) else None
+        return Exemption.OF_0_2_0 if any(self.world.changed_by_0_2_0.get(path, -1) >= since for path in paths) else None
 
 
 class Intact(Judge):
@@ -155,9 +148,9 @@ class Loss(Judge):
                 survives = any(disk.holds(act) for disk in self.record.disks)
                 if not survives and self._is_crowded_out(act):
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
-                if not survives and self.record.void.get(act) == UNDONE:
+                if not survives and self.record.void.get(act) == Exemption.UNDONE:
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
-                if not survives and self.record.void.get(act) in (UNDONE, *DESTROYED):
+                if not survives and self.record.void.get(act) in (Exemption.UNDONE, *DESTROYED):
                     survives = act.moved and act.after in self.record.disks[0].view.values()  # at its old path
                 self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
 
@@ -191,7 +184,7 @@ class Loss(Judge):
         later = not act.follows(other) or other.host != act.host
         return later and other is not act and same_content(other.before, act.after) and act.is_at(other.path)
 
-    def _swept(self, act: Act) -> str | None:
+    def _swept(self, act: Act) -> Exemption | None:
         """0.2.0 removes small copies after their file. The search's files are too large for that."""
         assert act.after is not None
         deleted = any(other.after is None and not act.follows(other) for other in self.record.by_path[act.path])
@@ -243,7 +236,7 @@ class Outcome(Judge):
                 replacers = [[]] * len(acts)
             doubts = [self._doubt(others) for others in replacers]
             if is_kept and not acts and lingers_for_a_file(self.record, path, state):
-                doubts.append(LINGERS)
+                doubts.append(Exemption.LINGERS)
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 later = (act for act in self.record.by_path[path] if act.time >= self.world.began and act.before)
                 doubts += (self.by_0_2_0_at(self.world.began, path) for _ in later)
@@ -251,14 +244,14 @@ class Outcome(Judge):
                 rivals = (one for act in acts for one in self.record.by_path[path] if one.is_concurrent(act))
                 doubts += (self.by_0_2_0(one.time, one.host) for one in rivals if one.after is None)
             if all(replacers) and any(self._may_be_mistaken(act, twin) for act, twin in permutations(acts, 2)):
-                doubts.append("a disk doesn't show which of two equal writes its user has replaced")
+                doubts.append(Exemption.EQUAL_WRITES)
             if any(map(self.record.may_return, acts)):
-                doubts.append("unsent in a snapshot")
+                doubts.append(Exemption.UNSENT_IN_SNAPSHOT)
             if self._was_changed_while_kept(path, state):
-                doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
+                doubts.append(Exemption.KEPT_VERSION_CHANGED)
             is_as_written = any(act.after == state for act in acts)
             if not is_as_written and any(state in host.disk.changed_while_staged for host in self.world.hosts):
-                doubts.append(CHANGED_WHILE_STAGED)
+                doubts.append(Exemption.CHANGED_WHILE_STAGED)
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
@@ -275,13 +268,13 @@ class Outcome(Judge):
         is_same = same_content(state, act.after) and state.mtime_ns == act.after.mtime_ns
         return state == act.after or (is_same and is_merge(state, self.record.rights_sources(act)))
 
-    def _doubt(self, replacers: list[Act]) -> str | None:
+    def _doubt(self, replacers: list[Act]) -> Exemption | None:
         reasons = [
             self.record.void.get(act) or self._has_no_source(act) or self._is_unindexed(act) for act in replacers
         ]
         return reasons[0] if reasons and all(reasons) else None
 
-    def _is_unindexed(self, act: Act) -> str | None:
+    def _is_unindexed(self, act: Act) -> Exemption | None:
         """The exemption for the deletion of a new file that arrived while the host's index could not be written."""
         host, acts = self.world.hosts[act.host], self.record.by_path[act.path]
         is_index_full = any(
@@ -292,20 +285,24 @@ class Outcome(Judge):
             arrival = min(self.world.arrival(host, one) for one in earlier)
             full = (one for one in self.world.troubles if one.host is host and one.kind == "full")
             if any(one.start <= arrival and one.lasted_until(arrival) for one in full):
-                return "a new file that the index could not record is deleted before the tree resumes"
+                return Exemption.UNINDEXED
         return None
 
-    def _has_no_source(self, act: Act) -> str | None:
+    def _has_no_source(self, act: Act) -> Exemption | None:
         """A restore can't bring back a write if users have deleted it on each disk that is known to have had it."""
-        undone = (one for one in self.record.replacers(act) if self.record.void.get(one) == UNDONE)
+        undone = (one for one in self.record.replacers(act) if self.record.void.get(one) == Exemption.UNDONE)
         having = {host for host, disk in enumerate(self.record.disks) if disk.arrived & act.bit}
-        return UNDONE if having and having <= {one.host for one in undone if one.after is None} else None
+        return Exemption.UNDONE if having and having <= {one.host for one in undone if one.after is None} else None
 
     def _was_changed_while_kept(self, path: str, state: State) -> bool:
         of_root = [op for op in self.world.scenario.operations if not op.path]
         owners = {op.n for op in of_root if op.do == "chown_all"}
         modes = {op.n & 0o666 for op in of_root if op.do == "chmod_all"}
-        undone = (act for act in self.record.by_path[path] if act.after is None and self.record.void.get(act) == UNDONE)
+        undone = (
+            act
+            for act in self.record.by_path[path]
+            if act.after is None and self.record.void.get(act) == Exemption.UNDONE
+        )
         deleted = (act.before for act in undone if same_content(act.before, state) and act.before != state)
         return any(state.uid in {old.uid, *owners} and state.mode in {old.mode, *modes} for old in deleted)
 
@@ -318,7 +315,7 @@ class Outcome(Judge):
     def _kept_for_content(self, path: str) -> bool:
         removals = [act for act in self.record.by_path[path] if act.after is None or act.after.kind != "dir"]
         inside = [act for act in self.record.acts if act.path.startswith(f"{path}/")]
-        brought = any(self.record.void.get(act) == NOT_JOINED for act in inside)
+        brought = any(self.record.void.get(act) == Exemption.NOT_JOINED for act in inside)
         has_copy = any(is_copy(one) and self._is_in(one, path) for one in self.record.disks[0].view)
         if not self._contested.isdisjoint(removals):
             return True
@@ -408,43 +405,43 @@ class Order(Judge):
         """Whether an ordinary write may overtake a file. Small ones go in the order of their scans, unless missed."""
         return file.moved or file.after.size >= SMALL or not self.world.is_calm(file.time, self.world.now)
 
-    def _doubt(self, host: Host, pointer: Act, file: Act) -> str | None:
+    def _doubt(self, host: Host, pointer: Act, file: Act) -> Exemption | None:
         acts = self.record.by_path[pointer.path]
         twins = (act for act in acts if act.after == pointer.after)
         # An earlier one comes again only with merged rights, or if what replaced it on this host doesn't count.
         may_return = any(act.host == host.number and act in self.record.void for act in acts)
         may_return |= self.record.disks[host.number].view[pointer.path] != pointer.after
         if any((may_return or not pointer.follows(twin)) and file not in self._older.get(twin, ()) for twin in twins):
-            return "two acts have made the same pointer"
+            return Exemption.EQUAL_POINTERS
         if pointer in self.world.unwatched and pointer.after.kind != "link" and self._may_lag(file):
-            return UNWATCHED
+            return Exemption.UNWATCHED
         if self.record.is_older(file) and self._mass_deleted(file.host, file.time):
-            return "a file that was replaced by an older one is held with a deletion"
+            return Exemption.OLDER_FILE_HELD
         target = pointer.after.content if pointer.after is not None and pointer.after.kind == "link" else None
         leads_to_it = target in (file.path, *ancestors(file.path))
         if self.holds_rights(host.number, file) or (self.holds_rights(file.host, file) and not leads_to_it):
-            return HELD_RIGHTS
+            return Exemption.HELD_RIGHTS
         # A change that has met an open file arrives about a second after the closing (docs/attributes.md).
         was_open = host.last_open.get(file.path, 0) > max(file.time, self.world.now - 2 * SECOND)
         if was_open or file.path in host.open_paths():
-            return "a file that is open on the receiver holds up no other path"
+            return Exemption.OPEN_FILE
         if excuse := self.world.names.excuse(file):
             return excuse
         if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
-            return "a file that can't be created holds up only the links to it"
+            return Exemption.NOT_CREATED
         relays = [one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit]
         rivals = {act.host for act in acts if act.is_concurrent(pointer)} - {host.number, pointer.host}
         if self.by_0_2_0(pointer.time, *rivals.intersection(one.number for one in relays)):
-            return "0.2.0 relays a peer's pointer in place of its own queued one"
+            return Exemption.OLD_RELAY
         if any(one is not host and self.record.is_behind(one.number, file) for one in relays):
-            return "another host, which could not update the file, relays the pointer"  # it was judged there
+            return Exemption.RELAYED  # it was judged there
         own = (act for act in self.record.acts if act.host == host.number and act.time >= self.world.began)
         replaced = (act.before for act in own if not same_content(act.before, act.after))
         if self.by_0_2_0(file.time, host.number) and any(same_content(old, file.after) for old in replaced):
-            return "0.2.0 doesn't wait for a file whose local source its user has changed"
+            return Exemption.OLD_LOST_SOURCE
         above = (act for path in ancestors(file.path) for act in self.record.by_path[path] if act.host == host.number)
         if self.by_0_2_0(file.time, host.number) and any(map(file.is_concurrent, above)):
-            return "0.2.0 confirms a file that it has left out, because its user has changed a directory above"
+            return Exemption.OLD_LEFT_OUT
         return self.record.void.get(file) or self.record.void.get(pointer)
 
 
@@ -484,19 +481,19 @@ class TrueWords(Judge):
         standing = (act for act in acts if shown.get(act.path) is act)
         return next((act for act in standing if self.record.is_behind(other.number, act)), None)
 
-    def _doubt(self, other: Host, act: Act | None) -> str | None:
+    def _doubt(self, other: Host, act: Act | None) -> Exemption | None:
         if self.world.troubled(other, self.world.now - 5 * SECOND, "replaced"):
-            return "the peer's disk was replaced, and it is not missed yet"
+            return Exemption.PEER_REPLACED
         if act is None:
             return None
         writer = self.world.hosts[act.host]
         had_full_index = writer.runs_0_2_0 and writer in self.world.needing_full_scan()
         if had_full_index and self.world.troubled(writer, act.time, "full"):
-            return "0.2.0 overlooks a change that it meets while its index is full"
+            return Exemption.OLD_OVERLOOKS
         standing = self.record.disks[other.number].view.get(act.path)
         twins = (one for one in self.record.by_path[act.path] if one.is_concurrent(act) and one.after == standing)
         if act.after is None and standing is not None and standing.kind == "dir" and any(twins):
-            return "an equal directory was made anew, which beats the deletion and shows no arrival"
+            return Exemption.EQUAL_DIRECTORY
         inside = (one for one in self.record.acts if one.host == other.number and act.path in ancestors(one.path))
         if act.after is not None and act.after.kind == "dir" and any(map(act.is_concurrent, inside)):
             # 0.2.0 confirms a batch although it has left out a directory that was changed meanwhile.
@@ -551,10 +548,10 @@ class Holds(Judge):
     def _check_reason(self, host: Host) -> None:
         knows_ages = not self.world.commanded_at and not self.world.troubled(host, 0)
         copies = sum(map(is_stashed, self.record.disks[host.number].view))  # they go with their directories
-        doubt = IN_DOUBT if host.in_doubt else self.by_0_2_0(self.world.began, host.number)
+        doubt = Exemption.IN_DOUBT if host.in_doubt else self.by_0_2_0(self.world.began, host.number)
         is_allowed = self._disks[host].allows_hold(knows_ages, copies)
         if not is_allowed and host.release is Release.V0_3_0:  # it counts a deletion by another rule
-            doubt = doubt or OF_0_3_0
+            doubt = doubt or Exemption.OF_0_3_0
         self.check(is_allowed, f"{host.name} holds a deletion, but no large share of its tree is gone", doubt)
 
     def converged(self) -> None:
@@ -580,21 +577,21 @@ class Holds(Judge):
                     fault = f"{host.name} holds an ordinary tree: {held.text}"
                     self.check(host.in_doubt, fault, None if host.in_doubt else self._misread_swap(host))
                 else:
-                    self._check_deletion(host, held, IN_DOUBT if host.in_doubt else None)
+                    self._check_deletion(host, held, Exemption.IN_DOUBT if host.in_doubt else None)
 
-    def _misread_swap(self, host: Host) -> str | None:
+    def _misread_swap(self, host: Host) -> Exemption | None:
         """The exemption for 0.2.0 if it holds many renamed files. A restore then takes them back to their old paths."""
         since = self.world.held_since.get(host, self.world.now) - 10 * SECOND
         recent = (act for act in self.record.acts if act.time > since)
         renames = [act for act in recent if act.host == host.number and act.moved]
         if not host.runs_0_2_0 or len(renames) < MASS:
             return None
-        reason, host.in_doubt = "0.2.0 takes a directory swap for a rollback", True
+        reason, host.in_doubt = Exemption.MISREAD_SWAP, True
         for act in renames:
             self.record.void[act] = self.record.perished[act] = reason
         return reason
 
-    def _check_deletion(self, host: Host, held: HeldInfo, doubt: str | None) -> None:
+    def _check_deletion(self, host: Host, held: HeldInfo, doubt: Exemption | None) -> None:
         disk = self.record.disks[host.number]
         own = [act for act in self.record.acts if act.host == host.number]
         deletions = [act for act in own if act.after is None and not is_stashed(act.path)]
@@ -616,7 +613,7 @@ class Holds(Judge):
             moves = (act for act in deletions if act.moved and disk.shown.get(act.path) is act)
             kept -= {act.path for act in moves if any(same_content(act.before, state) for state in present)}
             if self.world.troubled(host, self.world.now - HOLDING, "pause", "stall", "full"):
-                doubt = "the host could not scan in the last 5 s"
+                doubt = Exemption.COULD_NOT_SCAN
             self.check(held.gone >= len(kept), f"{told}, but the others have {len(kept)} that it lacks", doubt)
 
 
@@ -703,10 +700,10 @@ class Locks(Judge):
         ago = self.world.now - min(vanished, default=self.world.now)
         has_record = host is old.host and not self.world.troubled(host, old.since, "replaced")
         has_forgotten = not has_record and self.world.troubled(host, old.since, "down")
-        doubt = "the second holder has restarted" if has_forgotten else None
+        doubt = Exemption.LOCK_FORGOTTEN if has_forgotten else None
         has_restarted = has_record and self.world.troubled(host, old.since, "down")
         if not old.is_recorded and has_restarted and self._was_alone(host):
-            doubt = "0.2.0 records no locks, and heard no stand-in"
+            doubt = Exemption.OLD_LOCKS
         fault = f"{host.name} gets a lock {ago / SECOND:.1f} s after the vanishing of {old.host.name}, which holds it"
         self.check(ago >= self.GRACE, fault if vanished else f"{host.name} and {old.host.name} hold one lock", doubt)
 
@@ -733,34 +730,34 @@ class Progress(Judge):
                     doubt = None if was_there else self._doubt(act, other) or excuse
                     yield not self.record.is_behind(other.number, act), fault, doubt
 
-    def _awaits_view(self, host: Host, act: Act, other: Host) -> str | None:
+    def _awaits_view(self, host: Host, act: Act, other: Host) -> Exemption | None:
         """The exemption while only one of two hosts has a third one online, which is cut off one way."""
         views = {self.world.is_online.get((one, host.name)) for one in (self.world.hosts[act.host], other)}
         is_young = act.time > self.world.now - self._VIEW_TIMEOUT
         if is_young and len(views) > 1 and self.world.troubled(host, self.world.now, "deaf"):
-            return "two hosts disagree on who is online, and have not timed out yet"
+            return Exemption.VIEW_TIMEOUT
         return None
 
-    def _awaits_index(self, host: Host, act: Act, other: Host) -> str | None:
+    def _awaits_index(self, host: Host, act: Act, other: Host) -> Exemption | None:
         """The exemption while a disk may have stalled in the index write for an unsent change (docs/limits.md)."""
         own = (one for one in self.record.disks[host.number].shown.values() if one.host == host.number)
         unsent = [one for one in own if self.record.is_behind(other.number, one)]
         is_young = act.time > self.world.now - self._INDEX_TIMEOUT
         stalls = (one for one in self.world.troubles if one.host is host and one.kind == "stall")
         if is_young and any(one.time < stall.start for stall in stalls for one in unsent):
-            return "a host whose index write hangs has not timed out yet"
+            return Exemption.INDEX_TIMEOUT
         return None
 
-    def _doubt(self, act: Act, other: Host) -> str | None:
+    def _doubt(self, act: Act, other: Host) -> Exemption | None:
         pair = self.world.hosts[act.host], other
         since = self.world.now - self._CATCHING_UP
         if any(one.joining and (one.joined_at is None or one.joined_at > since) for one in pair):
-            return "one of the two hosts has not joined"
+            return Exemption.PAIR_NOT_JOINED
         deletions = sum(one.host == act.host and one.after is None for one in self.record.acts)
         is_waiting = pair[0] in self.world.in_grace and deletions >= MASS
         was_held = any(one.in_doubt and self.world.has_held(one.number, since) for one in pair)
         if is_waiting or was_held or any(one in self.world.held_since for one in pair):
-            return "one of the two hosts holds a deletion"
+            return Exemption.PAIR_HOLDS
         return self.record.void.get(act)
 
 
@@ -798,13 +795,13 @@ class Together(Judge):
                 lacking = (one for one in self.world.hosts if self.record.is_behind(one.number, act))
                 relaying = (one for one in lacking if self.record.disks[one.number].arrived & directory.bit)
                 if any(self.world.troubled(one, act.time, "full") for one in (host, *relaying)):
-                    doubt = "the disk is full"
+                    doubt = Exemption.DISK_FULL
                 if self._changed_while_missed(host, directory):
-                    doubt = "the directory has changed since, and the host has missed or deferred its rename"
+                    doubt = Exemption.MISSED_RENAME
                 if directory in self.world.unwatched:
-                    doubt = UNWATCHED
+                    doubt = Exemption.UNWATCHED
                 if self._is_made_elsewhere(directory):
-                    doubt = "another host has made a directory of the same name"
+                    doubt = Exemption.MADE_ELSEWHERE
                 fault = f"{host.name} has the renamed {directory.path} without {act}"
                 yield not self.record.is_behind(host.number, act), fault, doubt
 
@@ -840,13 +837,13 @@ class Together(Judge):
         during = (one for one in self.record.acts if one.host != act.host and 0 <= one.time - act.time < self._SPREAD)
         return any(same_content(one.before, act.after) and not same_content(one.before, one.after) for one in during)
 
-    def _doubt(self, act: Act) -> str | None:
+    def _doubt(self, act: Act) -> Exemption | None:
         if any(one.start <= act.time + self._PROMPT and one.lasted_until(act.time) for one in self.world.whole_holds):
-            return "the whole tree is held"
+            return Exemption.TREE_HELD
         if self._lost_its_source(act):
-            return "a receiver has lost its own copy of the content"
+            return Exemption.SOURCE_LOST
         if any(self.holds_rights(host.number, act) for host in self.world.hosts):
-            return HELD_RIGHTS
+            return Exemption.HELD_RIGHTS
         return self.record.void.get(act)
 
     def _queueing_delay(self, act: Act) -> int:
@@ -918,10 +915,12 @@ class Wire(Judge):
         pairs = ((host.number, act) for host in self.world.hosts for act in writes if act.host != host.number)
         refused = sum(act.after.size for host, act in pairs if act.after is not None and self.holds_rights(host, act))
         excess = self._sent - factor * size - 50_000
-        doubt = HELD_RIGHTS if excess <= self._REPEATS * refused else None
-        doubt = doubt or (LOST_LIST if excess <= min(self._unlisted, size) * (len(self.world.hosts) - 1) else None)
+        doubt = Exemption.HELD_RIGHTS if excess <= self._REPEATS * refused else None
+        doubt = doubt or (
+            Exemption.LOST_LIST if excess <= min(self._unlisted, size) * (len(self.world.hosts) - 1) else None
+        )
         early = (act.after.size for act in writes if act.after is not None and self._may_be_deferred(act))
-        doubt = doubt or (PUSHED_EARLY if excess <= min(sum(early), self._MAX_PUSHED) else None)
+        doubt = doubt or (Exemption.PUSHED_EARLY if excess <= min(sum(early), self._MAX_PUSHED) else None)
         # These allowances have a limit. Beyond it the case fails, so it is judged unless it needs one.
         self.check(excess <= 0, f"{self._sent} bytes were sent for {size}", doubt if excess > 0 else None)
 

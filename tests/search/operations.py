@@ -19,11 +19,12 @@ from l2sync.schema.history import RestoreBeforeQuery
 from l2sync.schema.requests import Reply
 
 from . import busy_tree, disk, kernel
+from .exemptions import Exemption
 from .host import Host
-from .judges import MASS, UNDONE
+from .judges import MASS
 from .kernel import SECOND
 from .permissions import USERS
-from .record import ERASED, ROLLED_BACK, Knowledge
+from .record import Knowledge
 from .releases import Release
 from .scenario import Operation
 from .users import User
@@ -136,7 +137,7 @@ class Commands:
             return None
         for host in world.hosts:
             if host.in_doubt and op.n:
-                world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "approved as it is")
+                world.record.may_count_as_new(host.number, world.now, world.unsettled(host), Exemption.APPROVED)
         began = world.now
         if not op.n:
             self._host.restored_at = began
@@ -157,9 +158,9 @@ class Commands:
         for act in world.record.acts:
             is_unsent_directory = act.after and act.after.kind == "dir" and not world.was_everywhere(act, world.now)
             if world.hosts[act.host].in_doubt and (act.after is None or is_unsent_directory):
-                world.record.void.setdefault(act, UNDONE)
+                world.record.void.setdefault(act, Exemption.UNDONE)
             elif (world.hosts[act.host].in_doubt or len(deletions) >= MASS) and world.record.is_older(act):
-                world.record.void[act] = UNDONE
+                world.record.void[act] = Exemption.UNDONE
         if len(deletions) >= MASS:
             paths = {act.path for act in deletions}
             others = (act for act in held if act.after is not None)
@@ -167,7 +168,7 @@ class Commands:
             undone = deletions + [act for act in unsent if act.path in paths or act.after.kind == "dir"]
             twins = ((act, one) for act in deletions for one in world.record.by_path[act.path] if one.after is None)
             undone += [one for act, one in twins if one.is_concurrent(act)]  # they are merged into one deletion
-            world.record.void.update({act: UNDONE for act in undone if act not in world.record.void})
+            world.record.void.update({act: Exemption.UNDONE for act in undone if act not in world.record.void})
 
     async def pause(self, op: Operation) -> None:
         """Pause the tree, and resume it after ``ms``."""
@@ -392,7 +393,7 @@ class Faults:
             replaced = world.record.replaced_unsent(host.number)
             world.snapshots[host.number] = Snapshot(*images, knowledge, world.unsettled(host), replaced)
 
-    def _replaced(self, knowledge: Knowledge, reason: str) -> None:
+    def _replaced(self, knowledge: Knowledge, reason: Exemption) -> None:
         """Tell the oracle that the tree is another one now."""
         with self._world.trouble(self._host, "replaced"):
             self._host.disks_replaced += 1
@@ -417,9 +418,9 @@ class Faults:
                 self._empty()
                 disk.put_image(self._disk.root, snapshot.tree, exact=not op.n)
                 disk.put_image(self._disk.state, snapshot.state, exact=not op.n)
-                self._replaced(snapshot.knowledge.copy(), ROLLED_BACK)
+                self._replaced(snapshot.knowledge.copy(), Exemption.ROLLED_BACK)
                 host.in_doubt |= bool(op.n) and not (self._disk.root / disk.PRIVATE / "id").exists()  # after a wipe
-                world.record.may_count_as_new(host.number, world.now, snapshot.unsettled, "unsent in a snapshot")
+                world.record.may_count_as_new(host.number, world.now, snapshot.unsettled, Exemption.UNSENT_IN_SNAPSHOT)
                 world.record.unconfirmed.update(dict.fromkeys(snapshot.replaced_unsent, world.now))
 
     async def rollback_tree(self, op: Operation) -> None:
@@ -451,8 +452,8 @@ class Faults:
                 self._copy_tree(disk.without_private(disk.take_image(world.hosts[0].disk.root)))
             else:
                 disk.erase(self._disk.root, 0o755)
-                self._replaced(Knowledge(), ERASED)
-                world.record.may_count_as_new(host.number, world.now, [""], "the root of a new host")
+                self._replaced(Knowledge(), Exemption.ERASED)
+                world.record.may_count_as_new(host.number, world.now, [""], Exemption.NEW_ROOT)
             first = len(world.record.acts) - (not op.n)
             if op.other:
                 directory = disk.ancestors(op.path)[-1]
@@ -473,7 +474,7 @@ class Faults:
             host.in_doubt = True
             if op.n:
                 with world.trouble(host, "replaced"):
-                    world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "the state was lost")
+                    world.record.may_count_as_new(host.number, world.now, world.unsettled(host), Exemption.STATE_LOST)
                     self._state_lost()
             else:
                 self._copy_tree(disk.take_image(world.hosts[0].disk.root))
@@ -490,5 +491,5 @@ class Faults:
         host, world = self._host, self._world
         unsettled = world.unsettled(world.hosts[0])
         disk.put_image(self._disk.root, image, exact=False)
-        self._replaced(world.record.disks[0].copy(), ERASED)
-        world.record.may_count_as_new(host.number, world.now, unsettled, "copied while it was being synced")
+        self._replaced(world.record.disks[0].copy(), Exemption.ERASED)
+        world.record.may_count_as_new(host.number, world.now, unsettled, Exemption.COPIED)

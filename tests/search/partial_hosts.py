@@ -12,6 +12,7 @@ from l2sync.modtree.exclude_rules import ExcludeRules
 
 from . import judges, rights_judges
 from .disk import State, View, ancestors, is_stashed
+from .exemptions import Exemption
 from .host import Host
 from .operations import act_at_once
 from .record import Act, Change, changes, same_content
@@ -145,8 +146,7 @@ class PartialWorld(World):
         if reason.endswith("files that are not synced"):
             for below in filter(host.excludes, list(self.record.disks[host.number].view)):
                 if path in ancestors(below):
-                    for counts in (self.exempt, self.excused):
-                        counts["convergence: the administrator removes an excluded file that is in the way"] += 1
+                    self.excuse_difference(Exemption.EXCLUDED_IN_THE_WAY)
                     act_at_once(host, Operation("remove", path=below))
 
 

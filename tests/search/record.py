@@ -7,10 +7,11 @@ from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from .disk import State, View, ancestors, is_copy, is_stashed, original_name
+from .exemptions import Exemption
 
 Change = tuple[str, State | None, State | None]
 """A path, and what stood there before and after."""
-DESTROYED = ERASED, ROLLED_BACK = "lost with a disk", "lost in a rollback"
+DESTROYED = Exemption.ERASED, Exemption.ROLLED_BACK
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -105,9 +106,9 @@ class Record:
         self.acts: list[Act] = []
         self.by_path = defaultdict[str, list[Act]](list)
         self.disks = [Knowledge() for _ in range(hosts)]
-        self.void: dict[Act, str] = {}
+        self.void: dict[Act, Exemption] = {}
         """The acts that may not have replaced what stood there, each with the reason."""
-        self.perished: dict[Act, str] = {}
+        self.perished: dict[Act, Exemption] = {}
         """The acts whose content need not survive, each with the reason."""
         self.unconfirmed: dict[Act, int] = {}
         """The writes that were `replaced_unsent` in a restored snapshot, each with the time of the rollback."""
@@ -172,7 +173,7 @@ class Record:
             equal = [act for act in equal if act.after.uid == after.uid] or equal
         return next((act for act in equal if not disk.arrived & act.bit), equal[-1] if equal else None)
 
-    def disk_replaced(self, host: int, new: Knowledge, reason: str) -> None:
+    def disk_replaced(self, host: int, new: Knowledge, reason: Exemption) -> None:
         """What only this disk had is gone without anybody's fault."""
         old, self.disks[host] = self.disks[host], new
         for act in self.acts:
@@ -199,7 +200,7 @@ class Record:
 
     def tree_set_back(self, host: int, acts: list[Act]) -> None:
         """A rollback of a tree alone has made these acts. It may be undone, but not what no other disk has."""
-        reason, others = "a tree that was set back", [disk for disk in self.disks if disk is not self.disks[host]]
+        reason, others = Exemption.SET_BACK, [disk for disk in self.disks if disk is not self.disks[host]]
         for act in acts:
             self.void[act] = self.perished[act] = reason
             for one in self.by_path[act.path]:
@@ -212,9 +213,9 @@ class Record:
         others = [disk for number, disk in enumerate(self.disks) if number not in hosts]
         for act in self.acts:
             if not any(disk.arrived & act.bit for disk in others):
-                self.void.setdefault(act, "the state was lost")
+                self.void.setdefault(act, Exemption.STATE_LOST)
 
-    def may_count_as_new(self, host: int, now: int, paths: Iterable[str], reason: str) -> None:
+    def may_count_as_new(self, host: int, now: int, paths: Iterable[str], reason: Exemption) -> None:
         """The agent may take what stands at these paths for a new change: concurrent with the one that others have."""
         disk = self.disks[host]
         for path in paths:
@@ -228,7 +229,7 @@ class Record:
         for act in self.acts:
             rivals = (one for one in self.by_path[act.path] if one.after is not None and one.is_concurrent(act))
             if act.host == host and act.after is None and not arrivals.isdisjoint(rivals):
-                self.void.setdefault(act, "a held deletion has given way, and was never approved")
+                self.void.setdefault(act, Exemption.LAPSED)
 
     def replaced_unsent(self, host: int) -> list[Act]:
         """A host's writes that its users have replaced or deleted, and that no other host has yet."""

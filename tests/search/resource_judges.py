@@ -10,7 +10,8 @@ from l2sync.node.queries.status_builder import MAX_NAMED
 from l2sync.schema.status import Status
 
 from .disk import is_copy, is_stashed, original_name
-from .judges import OF_0_2_0, SMALL, Judge
+from .exemptions import Exemption
+from .judges import SMALL, Judge
 from .kernel import SECOND
 from .record import Act, Change
 
@@ -68,7 +69,7 @@ class Copies(Judge):
         copies = {path: state for path, state in view.items() if ".conflict-" in path and not is_stashed(path)}
         counts = Counter(state.uid for path, state in copies.items() if original_name(path) == "duel")
         is_touched = any(is_copy(act.path) for act in self.record.acts)
-        doubt = OF_0_2_0 if host.runs_0_2_0 else "a user has changed or moved a copy" if is_touched else None
+        doubt = Exemption.OF_0_2_0 if host.runs_0_2_0 else Exemption.COPY_TOUCHED if is_touched else None
         most = max(counts.values(), default=0)
         self.check(most <= limit, f"duel has {most} copies", doubt)
         is_named = any("duel has" in one.text for one in self._told[host].problems if one.code == "conflicts")
@@ -97,9 +98,7 @@ class Space(Judge):
             since = host.tight_since or 0
             earlier = (act for act in self.record.acts if act.time < since and act.after and act.host != host.number)
             is_admitted = any(not self.world.had_before(host, act, since) for act in earlier if act.after.size >= SMALL)
-            doubt = (
-                OF_0_2_0 if host.runs_0_2_0 else "the space was taken after its reservation" if is_admitted else None
-            )
+            doubt = Exemption.OF_0_2_0 if host.runs_0_2_0 else Exemption.SPACE_TAKEN if is_admitted else None
             self.check(holds, f"{host.name} has filled its disk", doubt)
 
     def _has_written(self, host: Host) -> bool:
@@ -116,7 +115,7 @@ class Space(Judge):
             if is_small and not act.moved and since < act.time < world.now - self._LIMIT and act.path == "config":
                 doubt = self.by_0_2_0(since, host.number) or self.record.void.get(act)
                 if any(world.has_held(one.number, since) for one in world.hosts):
-                    doubt = "a deletion is held"
+                    doubt = Exemption.HELD_WHILE_TIGHT
                 self.check(not self.record.is_behind(host.number, act), f"{host.name} still lacks {act}", doubt)
 
 
@@ -129,7 +128,7 @@ class Mounts(Judge):
         for inode in host.mounted_inodes.copy():
             is_there = inode in host.disk.inodes.values()
             fault = f"writes through a mount on {host.name} would be lost"
-            self.check(is_there, fault, OF_0_2_0 if host.runs_0_2_0 else None)
+            self.check(is_there, fault, Exemption.OF_0_2_0 if host.runs_0_2_0 else None)
             if not is_there:
                 host.mounted_inodes.discard(inode)
 

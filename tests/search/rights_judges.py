@@ -11,18 +11,8 @@ from typing import TYPE_CHECKING
 
 from .acls import GROUP, of_mode
 from .disk import State, View, ancestors, is_copy, is_stashed
-from .judges import (
-    CHANGED_WHILE_STAGED,
-    HOLDING,
-    LINGERS,
-    MASS,
-    NOT_JOINED,
-    OF_0_2_0,
-    OF_0_3_0,
-    Case,
-    Judge,
-    lingers_for_a_file,
-)
+from .exemptions import Exemption
+from .judges import HOLDING, MASS, Case, Judge, lingers_for_a_file
 from .kernel import SECOND
 from .permissions import (
     SEARCH,
@@ -53,32 +43,32 @@ def _files_at(view: View, paths: Iterable[str]) -> list[str]:
     return [path for path in files if path in tops or not tops.isdisjoint(ancestors(path))]
 
 
-def _by_0_2_0(judge: Judge, host: Host, path: str) -> str | None:
+def _by_0_2_0(judge: Judge, host: Host, path: str) -> Exemption | None:
     """0.2.0 may give a file wrong rights on its own host, and pass on what it has made of it or a directory above."""
     world, places = judge.world, (path, *ancestors(path))
     origins = [act for place in places for act in judge.record.by_path[place] if act.time >= world.began]
     if not origins and not is_copy(path):
         return None
     doubts = (judge.by_0_2_0(act.time, act.host) for act in origins)
-    merged = OF_0_2_0 if world.merged_by_0_2_0.intersection(places) else None
+    merged = Exemption.OF_0_2_0 if world.merged_by_0_2_0.intersection(places) else None
     return judge.by_0_2_0(world.now, host.number) or merged or next(filter(None, doubts), None)
 
 
-def _by_old_agent(judge: Judge, host: Host, path: str) -> str | None:
+def _by_old_agent(judge: Judge, host: Host, path: str) -> Exemption | None:
     """0.3.0 is judged where users have never changed any rights. What new hosts make of its work is always judged."""
     if host.release is not Release.V0_3_0:
         return _by_0_2_0(judge, host, path)
     record = judge.record
     histories = ([act.after for act in record.by_path[place] if act.after] for place in (path, *ancestors(path)))
     has_varied = any(len({(state.kind, state.rights) for state in states}) > 1 for states in histories)
-    return OF_0_3_0 if judge.world.now >= judge.world.began and (has_varied or is_copy(path)) else None
+    return Exemption.OF_0_3_0 if judge.world.now >= judge.world.began and (has_varied or is_copy(path)) else None
 
 
-def _by_accident(judge: Judge, path: str, state: State) -> str | None:
+def _by_accident(judge: Judge, path: str, state: State) -> Exemption | None:
     """The exemption for rights that are no user's wish for a path, and no merge of such."""
     if any(state in host.disk.changed_while_staged for host in judge.world.hosts):
-        return CHANGED_WHILE_STAGED
-    return LINGERS if lingers_for_a_file(judge.record, path, state) else None
+        return Exemption.CHANGED_WHILE_STAGED
+    return Exemption.LINGERS if lingers_for_a_file(judge.record, path, state) else None
 
 
 def _precedes_rejoin(world: World, act: Act) -> bool:
@@ -150,7 +140,9 @@ class Given(Judge):
                 holds = self._note_withheld(host, path, before, after) or (not is_own and self._is_given(path, after))
                 doubt = _by_old_agent(self, host, path) or (None if holds else _by_accident(self, path, after))
                 self.check(holds, f"{host.name} has {path or '.'} = {after}, with rights that no user gave", doubt)
-                if not holds and doubt == OF_0_3_0:  # to a new host, that is a change of rights like any other
+                if (
+                    not holds and doubt == Exemption.OF_0_3_0
+                ):  # to a new host, that is a change of rights like any other
                     for act in self._acts_of(path):
                         self.record.withheld[act].append(after)
 
@@ -215,11 +207,11 @@ class Access(Judge):
                     doubt = doubt or self.by_0_2_0_at(self.world.began, path)
                     doubt = doubt or (self._by_lost_state(after, acts, current) if refused else None)
                 is_rejoining = refused and all(_precedes_rejoin(self.world, act) for act in current)
-                doubt = doubt or (NOT_JOINED if is_rejoining else None)
+                doubt = doubt or (Exemption.NOT_JOINED if is_rejoining else None)
                 doubt = doubt or (self._by_rollback(host, after, acts) if refused else None)
                 self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
 
-    def _by_rollback(self, host: Host, state: State, acts: list[Act]) -> str | None:
+    def _by_rollback(self, host: Host, state: State, acts: list[Act]) -> Exemption | None:
         """The exemption for former rights that a joining host gets from one whose disk was just set back."""
         world, since = self.world, self.world.now - _JOINING
         is_joining = host.joining and (host.joined_at is None or host.joined_at >= since)
@@ -227,16 +219,16 @@ class Access(Judge):
         rolled_back = [other for other in targets if other is not host]
         is_former = any(act.after.rights == state.rights for act in acts)
         if is_joining and is_former and any(world.troubled(other, since, "replaced") for other in rolled_back):
-            return "a joining host takes the first member's version, although that member was rolled back"
+            return Exemption.JOIN_BESIDE_ROLLBACK
         return None
 
-    def _by_lost_state(self, state: State, acts: list[Act], current: list[Act]) -> str | None:
+    def _by_lost_state(self, state: State, acts: list[Act], current: list[Act]) -> Exemption | None:
         """The exemption for former rights that a host had when its user wrote into the directory, without a history."""
         former = [act for act in acts if act.after.rights == state.rights]
         for write in (act for act in self.record.acts if former and ancestors(act.path)[-1:] == [former[0].path]):
             is_unrelated = self.world.hosts[write.host].in_doubt and all(map(write.is_concurrent, current))
             if is_unrelated and any(map(write.follows, former)):
-                return "a host without its state has written into a directory, which so counts as made there"
+                return Exemption.WRITE_WITHOUT_STATE
         return None
 
     def _was_sent(self, act: Act) -> bool:
@@ -272,7 +264,7 @@ class Prompt(Judge):
 
     def _case(self, host: Host, act: Act) -> Case:
         took = self._arrivals.get((host.number, act), self.world.now) - act.time
-        doubt = OF_0_3_0 if host.is_old else None
+        doubt = Exemption.OF_0_3_0 if host.is_old else None
         return took < self._LIMIT, f"{act} has taken {took / SECOND:.1f} s to {host.name}", doubt
 
     def _is_undisputed(self, act: Act) -> bool:
@@ -305,7 +297,7 @@ class Merge(Judge):
             if base.after.kind == "file" and others and all(act.after is None for act in others):
                 doubt = self._doubt(path, acts) or (self._of_mass_deletion(others) if path in view else None)
                 if path in view and self._is_mixed(rivals):
-                    doubt = doubt or "0.3.0 takes a change of rights for an edit, which beats a deletion"
+                    doubt = doubt or Exemption.RIGHTS_AS_EDIT
                 self.check(path not in view, f"a change of rights has beaten {others[0]}", doubt)
             elif all(act.in_place and act.before != act.after for act in rivals) and _has_kind(view, base):
                 doubt = self._doubt(path, acts) or _by_accident(self, path, view[path])
@@ -325,11 +317,11 @@ class Merge(Judge):
         for edit in _heads([act for act in rivals if not act.is_of_rights]) if base.after.kind == "file" else ():
             yield self.record.disks[0].holds(edit), f"has lost {edit}", None
 
-    def _of_mass_deletion(self, deletions: list[Act]) -> str | None:
+    def _of_mass_deletion(self, deletions: list[Act]) -> Exemption | None:
         """The exemption for deletions that are so many that their host waits before it sends them."""
         gone = [act for act in self.record.acts if act.after is None and not act.moved]
         counts = (sum(act.host == one.host and abs(act.time - one.time) < HOLDING for act in gone) for one in deletions)
-        return "a mass deletion that is not sent yet gives way to any change" if min(counts) >= MASS else None
+        return Exemption.MASS_DELETION_YIELDS if min(counts) >= MASS else None
 
     def _of_content(self, view: View, base: Act, edits: list[Act]) -> Iterator[Case]:
         if edits and not _has_conflict(edits):
@@ -341,12 +333,12 @@ class Merge(Judge):
             copies = [one for one in copies if same_file(one, base.path) and view[one].content in contents]
             new = [host for host in self.world.hosts if copies and self.world.troubled(host, 0, "replaced")]
             is_brought = copies and all(any(f".conflict-{host.name}-" in one for host in new) for one in copies)
-            excuse = "a host with a new disk has brought an old version along" if is_brought else None
+            excuse = Exemption.OLD_VERSION_BROUGHT if is_brought else None
             yield not (copies and is_first), f"has the copy {copies[:1]}, although no edits were concurrent", excuse
 
-    def _doubt(self, path: str, acts: list[Act]) -> str | None:
+    def _doubt(self, path: str, acts: list[Act]) -> Exemption | None:
         releases = (self.by_0_2_0(self.world.began, host) for host in self.world.scenario.released)
-        inodes = ("a host's disk was replaced just before, so its index knows no inode" for _ in self._unindexed(acts))
+        inodes = (Exemption.UNKNOWN_INODE for _ in self._unindexed(acts))
         return next(filter(None, (*map(self.record.void.get, acts), *releases, *inodes)), None)
 
     def _unindexed(self, acts: list[Act]) -> Iterator[Act]:
@@ -403,7 +395,7 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
     if any(act.is_concurrent(head) for act in reclaims for head in heads) and found != grants(heads[0].after):
         states = [act.after for act in (*reclaims, *setters)]
         yield intersection(states) <= found <= union(states), f"is {state}, which is no merge of {heads[0]}", None
-        yield False, "", "a grant beside a concurrent revocation is lost"
+        yield False, "", Exemption.GRANT_LOST
         return
     if not _has_conflict(setters):
         yield found == grants(heads[0].after), f"is {state}, without the permissions of {heads[0]}", None
@@ -422,7 +414,7 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
         if not any(revoked.values()) and not any(map(_denies, setters)):
             yield granted[act] <= found, f"is {state}, without the grant of {act}", None
         elif not granted[act].difference(*revoked.values()) <= found:
-            yield False, "", "a grant beside a concurrent revocation is lost"
+            yield False, "", Exemption.GRANT_LOST
 
 
 class Disclosure(Judge):
@@ -465,7 +457,7 @@ class Disclosure(Judge):
             self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
             self._readers[view[path].secret] |= gained
 
-    def _excuse(self, host: Host, path: str, gained: set[int]) -> str | None:
+    def _excuse(self, host: Host, path: str, gained: set[int]) -> Exemption | None:
         state = self.record.disks[host.number].view[path]
         writes = (act for act in self.record.acts if same_content(act.after, state) and act.is_at(path))
         view = self.record.disks[host.number].view
@@ -474,23 +466,23 @@ class Disclosure(Judge):
         if gained <= {state.uid, *(view[one].uid for one in (*confined, *excluded))} and any(
             _may_be_unknown(self.world, host, act) for act in writes
         ):
-            return "the owner of a file that the opener could not know is not locked out"
+            return Exemption.OWNER_LET_IN
         if host.joining and any(self._is_unscanned(host, act) for act in self.record.by_path[path]):
-            return "a joining host's write that no scan has seen yet counts as concurrent with the opening"
+            return Exemption.UNSCANNED_WRITE
         if self._follows_forgotten_closing(host, path, gained):
-            return "a host without its state can't tell that its file follows another host's closing"
+            return Exemption.FORGOTTEN_CLOSING
         if path in host.open_paths() and state not in self._heads_at(path):
-            return "a file that is open on the receiver holds up no opening"
+            return Exemption.OPEN_AT_OPENING
         if self._is_handed_over(host, path, gained):
-            return "a change that both admits and shuts out users comes after the files that it waits for"
+            return Exemption.HANDED_OVER
         if self._has_rival_owners(path, gained):
-            return "two hosts have given a directory to different users, and one of them gets all in it"
+            return Exemption.RIVAL_OWNERS
         if self._has_concurrent_grant(host, path, gained):
-            return "a file's new rights and a concurrent change of it both take effect"
+            return Exemption.FILE_AND_CONTENT
         if is_copy(path) and self._was_unknown_to_opener(host, path, gained):
-            return "a conflict copy that the opener did not have yet counts as a concurrent write"
+            return Exemption.COPY_UNKNOWN
         if not host.excludes(path) and self._both_take_effect(host, path):
-            return "a directory's new rights and a concurrent change in it both take effect"
+            return Exemption.DIRECTORY_AND_CONTENT
         return None
 
     def _follows_forgotten_closing(self, host: Host, path: str, gained: set[int]) -> bool:
@@ -573,8 +565,8 @@ class Disclosure(Judge):
         writes = writes or [act for act in self.record.acts if act.after and act.after.secret == disk.view[path].secret]
         acts = (act for one in ancestors(path) for act in self.record.by_path[one])
         changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
-        changed = [act for act in changed if self.record.void.get(act) != NOT_JOINED]
-        for write in writes if all(self.record.void.get(act) == NOT_JOINED for act in writes) else ():
+        changed = [act for act in changed if self.record.void.get(act) != Exemption.NOT_JOINED]
+        for write in writes if all(self.record.void.get(act) == Exemption.NOT_JOINED for act in writes) else ():
             changed = [act for act in changed if self._comes_after_join(act, self.world.hosts[write.host])]
         for write in writes:  # what a partial host excludes never reaches it, however old it is
             blind = (act for act in changed if self.world.hosts[act.host].excludes(path))
@@ -582,7 +574,11 @@ class Disclosure(Judge):
             changed = [act for act in changed if act not in late]
         # Of equal acts, the record takes the earliest for the one that has arrived. It may have been a later one.
         shown = {act: disk.shown[act.path] for act in changed if act.path in disk.shown}
-        equal = [act for act, first in shown.items() if act.follows(first) or self.record.void.get(first) == NOT_JOINED]
+        equal = [
+            act
+            for act, first in shown.items()
+            if act.follows(first) or self.record.void.get(first) == Exemption.NOT_JOINED
+        ]
         equal = [act for act in equal if act.after == disk.view.get(act.path)]
         if any(one.is_concurrent(write) for one in equal for write in writes):
             return True

@@ -24,6 +24,7 @@ from l2sync.schema.status import Status
 
 from . import kernel
 from .disk import ancestors
+from .exemptions import Exemption
 from .host import Host, current_agent, replace_io
 from .ignoring_hosts import IgnoringWorld
 from .kernel import SECOND
@@ -191,7 +192,7 @@ async def _converge(world: World, calm_s: float) -> None:
         if lacking is not None and world.now - began > CONVERGENCE:
             if not has_restarted and (stale := world.needing_full_scan()):
                 for host, reason in stale.items():
-                    world.exempt[f"convergence: {reason}"] = world.excused[f"convergence: {reason}"] = 1
+                    world.excuse_difference(reason)
                     await carry_out(world, Operation("restart", host.number))
                 began, has_restarted = world.now, True
                 continue
@@ -217,8 +218,7 @@ def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None
     waiting = {path for path in failing if not refused.isdisjoint(ancestors(path))}
     refused |= waiting | failing.intersection(above for path in refused for above in ancestors(path))
     if refused and world.difference(refused) is None:
-        reason = "convergence: a private directory is replaced beside a write in it, and a local user may have done so"
-        world.exempt[reason] = world.excused[reason] = 1
+        world.excuse_difference(Exemption.PRIVATE_DIRECTORY)
         world.finish()
 
 

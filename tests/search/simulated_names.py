@@ -15,6 +15,7 @@ from l2sync.store.owners import accounts
 from l2sync.store.owners.name_service import Answer, Question
 
 from .disk import PRIVATE, ancestors, is_copy
+from .exemptions import Exemption
 from .judges import Judge
 from .kernel import MS, SECOND
 from .permissions import USERS
@@ -82,13 +83,13 @@ class SimulatedNames:
             self._outages[host].append((op.n, self._world.now + op.ms * MS))
             await trio.sleep(op.ms / 1000)
 
-    def excuse(self, act: Act) -> str | None:
+    def excuse(self, act: Act) -> Exemption | None:
         """The exemption for an act that an outage may delay: it needs an account, or a directory above it does."""
         world = self._world
         if not any(world.troubled(host, act.time - HEALING, "names") for host in world.hosts):
             return None
         states = (one.after for path in (act.path, *ancestors(act.path)) for one in world.record.by_path[path])
-        return "its owner can't be looked up" if any(one and (one.uid or one.gid) for one in states) else None
+        return Exemption.NO_ACCOUNT if any(one and (one.uid or one.gid) for one in states) else None
 
     def _start(self, question: Question) -> Future[Answer]:
         world, future = self._world, Future[Answer]()
@@ -146,9 +147,9 @@ class Moves(Judge):
                 fault = f"{host.name} has got {act} {(time_ns - ended) / SECOND:.1f} s after the outage"
                 self.check(time_ns < max(ended, self.record.acts[-1].time) + HEALING, fault)
 
-    def _doubt(self, old: Act, new: Act) -> str | None:
+    def _doubt(self, old: Act, new: Act) -> Exemption | None:
         others = (act for path in (old.path, new.path) for act in self.record.by_path[path])
         above = (act for path in ancestors(new.path) for act in self.record.by_path[path] if act.after is None)
         if any(not new.follows(act) and act.time != new.time for act in (*others, *above)):
-            return "one of the names has changed again"
+            return Exemption.NAME_CHANGED_AGAIN
         return self.record.void.get(new)

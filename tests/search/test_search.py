@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from .__main__ import main
+from .exemptions import Exemption
 from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate, with_old_agents
 from .loader import ROOT
 from .plants import PLANTS
@@ -84,9 +86,11 @@ def test_scenarios_beside_0_3_0_keep_all_promises(runner: Runner, seed: int) -> 
 
 @pytest.mark.system
 @pytest.mark.slow
-def test_the_summary_counts_the_scenarios_of_each_old_release(runner, capsys):
+def test_the_summary_counts_old_releases_and_exemptions(runner, capsys):
     assert main(["--old", "0.3.0", "--seeds", "2", "--unguided"]) == 0
-    assert "0 with an agent of 0.2.0, 2 with an agent of 0.3.0" in capsys.readouterr().out
+    summary = capsys.readouterr().out
+    assert "0 with an agent of 0.2.0, 2 with an agent of 0.3.0" in summary
+    assert f"{len(Exemption)} exemptions: " in summary and f"never applied: {Exemption.OLD_LOCKS}" in summary
 
 
 @pytest.mark.slow
@@ -233,6 +237,13 @@ def test_all_stored_and_generated_operations_are_known():
     scenarios = [*map(Scenario.load, CASES), *map(make, range(500)), *map(make_partial, range(20)), make_undo(0)]
     scenarios += map(make_ignoring, range(20))
     assert {op.do for one in scenarios for op in (*one.initial, *one.operations)} == OPERATIONS
+
+
+def test_each_exemption_is_used_and_listed(capsys):
+    sources = (file.read_text() for file in Path(__file__).parent.glob("*.py") if not file.name.startswith("test_"))
+    assert set(re.findall(r"\bExemption\.(\w+)", "".join(sources))) == {exemption.name for exemption in Exemption}
+    assert main(["--exemptions"]) == 0
+    assert capsys.readouterr().out.endswith(f"{len(Exemption)} exemptions\n")
 
 
 def test_a_scenario_without_operations_can_be_mutated():

@@ -24,6 +24,7 @@ from tests.rig.simulated_segment import Rules, SimulatedSegment
 
 from . import judges, resource_judges, rights_judges
 from .disk import Image, View, ancestors
+from .exemptions import Exemption
 from .host import AgentProcess, Host
 from .kernel import MS, SECOND, START, Timeline
 from .record import Act, Knowledge, Record, changes, same_content
@@ -141,6 +142,10 @@ class World:
         text = text.replace(f"process {os.getpid()} ", "process PID ")  # the only thing that differs between two runs
         self.history.append(f"{(self.now - START) / SECOND:9.4f} {who:3} {text}")
 
+    def excuse_difference(self, exemption: Exemption) -> None:
+        """Count this run's convergence as exempt."""
+        self.exempt[f"convergence: {exemption}"] = self.excused[f"convergence: {exemption}"] = 1
+
     def fail(self, judge: str, fault: str) -> NoReturn:
         self.finish(judge, fault)
 
@@ -195,7 +200,7 @@ class World:
         for act in acts:
             host.note(f"    act {act.number}: {act.path or '.'} = {act.after or 'nothing'}")
             if host.joining:
-                self.record.void[act] = judges.NOT_JOINED
+                self.record.void[act] = Exemption.NOT_JOINED
         for judge in self.judges:
             if not by_command:
                 judge.user_acted(host, acts)
@@ -295,10 +300,10 @@ class World:
         host = self.hosts[number]
         return host in self.in_grace or host in self.held_since or self._hold_ended_at.get(host, -1) >= since
 
-    def needing_full_scan(self) -> dict[Host, str]:
+    def needing_full_scan(self) -> dict[Host, Exemption]:
         """The hosts that may know of a change only after a full scan, each with the reason."""
         filled = (self.hosts[op.host] for op in self.scenario.operations if op.do == "fill" and op.other)
-        return {host: "0.2.0 needs a full scan after its index was full" for host in filled if host.runs_0_2_0}
+        return {host: Exemption.OLD_FULL_SCAN for host in filled if host.runs_0_2_0}
 
     def troubled(self, host: Host, since: int, *kinds: str) -> bool:
         """Whether a host has had trouble since a time: of one of these kinds, or of any."""
@@ -333,8 +338,7 @@ class World:
                     and one._replace(mtime_ns=two.mtime_ns) == two
                     and self._has_stale_time(path, 0, host.number)
                 ):
-                    reason = "convergence: 0.2.0 has an outdated time of a directory"
-                    self.exempt[reason] = self.excused[reason] = 1
+                    self.excuse_difference(Exemption.OLD_DIRECTORY_TIME)
                     continue
                 return f"{path or '.'} is {one or 'missing'} on h0, and {two or 'missing'} on {host.name}"
         return None

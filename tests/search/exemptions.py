@@ -1,0 +1,270 @@
+"""All exemptions: the situations in which a judge counts a case, but does not judge it."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+
+class Exemption(Enum):
+    """A situation, and why a user would accept what happens in it."""
+
+    def __init__(self, situation: str, justification: str) -> None:
+        self.situation, self.justification = situation, justification
+
+    def __str__(self) -> str:
+        return self.situation
+
+    # Old agents. No change of the current release can remove these.
+    OF_0_2_0 = (
+        "an agent of 0.2.0",
+        "Fixes hold on upgraded hosts only, and docs/upgrade.md lists the faults of that release.",
+    )
+    OF_0_3_0 = (
+        "an agent of 0.3.0, on its own host",
+        "It sets rights and holds deletions by its former rules until it is upgraded.",
+    )
+    RIGHTS_AS_EDIT = (
+        "0.3.0 takes a change of rights for an edit, which beats a deletion",
+        "A file too many stays, and no content is lost.",
+    )
+    MISREAD_SWAP = (
+        "0.2.0 takes a directory swap for a rollback",
+        "It asks the administrator, whose restore takes the renames back.",
+    )
+    OLD_RELAY = (
+        "0.2.0 relays a peer's pointer in place of its own queued one",
+        "The pointer is early for a moment, and only through an old host.",
+    )
+    OLD_LOST_SOURCE = (
+        "0.2.0 doesn't wait for a file whose local source its user has changed",
+        "The file follows, and only the old host shows the gap.",
+    )
+    OLD_LEFT_OUT = (
+        "0.2.0 confirms a file that it has left out, because its user has changed a directory above",
+        "The next comparison brings the file to the old host.",
+    )
+    OLD_OVERLOOKS = (
+        "0.2.0 overlooks a change that it meets while its index is full",
+        "The change stays on its disk, and a full scan finds it.",
+    )
+    OLD_FULL_SCAN = (
+        "0.2.0 needs a full scan after its index was full",
+        "A restart, such as that of the upgrade, brings the trees together.",
+    )
+    OLD_DIRECTORY_TIME = ("0.2.0 has an outdated time of a directory", "Nothing differs but that time.")
+    OLD_LOCKS = (
+        "0.2.0 records no locks, and heard no stand-in",
+        "docs/upgrade.md says to let locked commands end before an old agent restarts.",
+    )
+
+    # Disks that were erased, set back or newly brought in.
+    ERASED = ("lost with a disk", "Replication is asynchronous: what only the erased disk had can't survive.")
+    ROLLED_BACK = ("lost in a rollback", "The administrator has discarded the only disk that had it.")
+    SET_BACK = (
+        "a tree that was set back",
+        "An old snapshot must not overwrite the cluster, so its differences may be undone.",
+    )
+    STATE_LOST = ("the state was lost", "Without its index, a host can't tell its unsent changes from outdated files.")
+    UNSENT_IN_SNAPSHOT = (
+        "unsent in a snapshot",
+        "It may be the only copy of a write, so it is kept rather than dropped.",
+    )
+    APPROVED = ("approved as it is", "The administrator has asked that all hosts become like this one.")
+    NEW_ROOT = ("the root of a new host", "Its rights are those of a new installation, and no user's wish.")
+    COPIED = ("copied while it was being synced", "The original is still on the host from which it was copied.")
+    NOT_JOINED = (
+        "a host that has not joined defers to the cluster",
+        "A new host must not overwrite or delete what the members have.",
+    )
+    PAIR_NOT_JOINED = (
+        "one of the two hosts has not joined",
+        "A new host takes changes only after its first merge, as its status says.",
+    )
+    PEER_REPLACED = (
+        "the peer's disk was replaced, and it is not missed yet",
+        "No host can know of that before the peer's time-out.",
+    )
+    JOIN_BESIDE_ROLLBACK = (
+        "a joining host takes the first member's version, although that member was rolled back",
+        "The former rights last only until it meets another member.",
+    )
+    WRITE_WITHOUT_STATE = (
+        "a host without its state has written into a directory, which so counts as made there",
+        "In doubt, the more closed rights stand, and a chmod opens them.",
+    )
+    FORGOTTEN_CLOSING = (
+        "a host without its state can't tell that its file follows another host's closing",
+        "The closing is on its way, and the history that orders the two is gone.",
+    )
+    OLD_VERSION_BROUGHT = (
+        "a host with a new disk has brought an old version along",
+        "It can't prove that its file is outdated, so that is kept as a copy.",
+    )
+    UNKNOWN_INODE = (
+        "a host's disk was replaced just before, so its index knows no inode",
+        "The change looks like a replacement, and both versions are kept.",
+    )
+    SEEDED = (
+        "a new host may have been copied from the writer's disk",
+        "The administrator has carried the ignored file there himself.",
+    )
+    IN_DOUBT = ("the tree is in doubt", "Such a host asks before it deletes, whatever the count.")
+    UNINDEXED = (
+        "a new file that the index could not record is deleted before the tree resumes",
+        "A file too many comes back, and no content is lost.",
+    )
+    LOCK_FORGOTTEN = (
+        "the second holder has restarted",
+        "A lock without --quorum holds only among agents that have seen it.",
+    )
+
+    # Holds and restores.
+    UNDONE = ("undone by restore", "The administrator has asked for it.")
+    LAPSED = (
+        "a held deletion has given way, and was never approved",
+        "Nobody has confirmed the deletion, and users may rely on the file that they see.",
+    )
+    KEPT_VERSION_CHANGED = (
+        "chown -R or chmod -R has changed a kept version (decision 49)",
+        "The restored file has the rights that the command gave the whole tree.",
+    )
+    HELD_RIGHTS = (
+        "a directory's new rights are held with a deletion",
+        "A hold must not stop the tree, and the file's writer relied on the former rights.",
+    )
+    OLDER_FILE_HELD = (
+        "a file that was replaced by an older one is held with a deletion",
+        "It waits for the administrator, and unrelated links must not wait with it.",
+    )
+    PAIR_HOLDS = ("one of the two hosts holds a deletion", "The status names the hold, and a decision ends it.")
+    TREE_HELD = ("the whole tree is held", "The tree is paused on all hosts until the administrator decides.")
+    HELD_WHILE_TIGHT = ("a deletion is held", "The status names the hold, and a decision ends it.")
+    MASS_DELETION_YIELDS = (
+        "a mass deletion that is not sent yet gives way to any change",
+        "A deletion that may be a mistake keeps too much rather than too little.",
+    )
+    COULD_NOT_SCAN = ("the host could not scan in the last 5 s", "The count catches up with the next scan.")
+
+    # Order, promptness and traffic beside a fault.
+    UNWATCHED = (
+        "a rename that the kernel doesn't report can't be told from a write",
+        "No program can see more than the kernel reports.",
+    )
+    OPEN_FILE = (
+        "a file that is open on the receiver holds up no other path",
+        "One open log must not stop all deployments.",
+    )
+    NOT_CREATED = (
+        "a file that can't be created holds up only the links to it",
+        "One file's fault is that file's alone.",
+    )
+    DISK_FULL = ("the disk is full", "What fits arrives, and the status names the rest.")
+    NO_ACCOUNT = ("its owner can't be looked up", "Other accounts' paths go on, and this one follows after the outage.")
+    RELAYED = (
+        "another host, which could not update the file, relays the pointer",
+        "One faulty file must not stop all pointers that pass through its host.",
+    )
+    MISSED_RENAME = (
+        "the directory has changed since, and the host has missed or deferred its rename",
+        "The renamed state exists nowhere any more.",
+    )
+    MADE_ELSEWHERE = ("another host has made a directory of the same name", "Two directories are merged file by file.")
+    SOURCE_LOST = (
+        "a receiver has lost its own copy of the content",
+        "It has to fetch the content after all, which takes a moment.",
+    )
+    VIEW_TIMEOUT = (
+        "two hosts disagree on who is online, and have not timed out yet",
+        "The wait ends by itself within 40 s.",
+    )
+    INDEX_TIMEOUT = ("a host whose index write hangs has not timed out yet", "The wait ends by itself within 25 s.")
+    LOST_LIST = (
+        "content that was pushed behind a lost lock or updtree is sent again",
+        "A lost frame costs one repeat for each receiver.",
+    )
+    PUSHED_EARLY = (
+        "content that was pushed with a rename is sent again to a host that was catching up",
+        "It costs 1 MiB at most.",
+    )
+    SPACE_TAKEN = ("the space was taken after its reservation", "Another program has filled the disk, not the agent.")
+
+    # Rights.
+    GRANT_LOST = (
+        "a grant beside a concurrent revocation is lost",
+        "Whom either host has shut out stays out, and a grant can be repeated.",
+    )
+    DIRECTORY_AND_CONTENT = (
+        "a directory's new rights and a concurrent change in it both take effect",
+        "They would on one shared file system, too.",
+    )
+    FILE_AND_CONTENT = (
+        "a file's new rights and a concurrent change of it both take effect",
+        "They would on one shared file system, too.",
+    )
+    RIVAL_OWNERS = (
+        "two hosts have given a directory to different users, and one of them gets all in it",
+        "The later chown would on one shared file system, too.",
+    )
+    COPY_UNKNOWN = (
+        "a conflict copy that the opener did not have yet counts as a concurrent write",
+        "The copy keeps the rights that its file had.",
+    )
+    OWNER_LET_IN = (
+        "the owner of a file that the opener could not know is not locked out",
+        "An owner can give himself any right.",
+    )
+    UNSCANNED_WRITE = (
+        "a joining host's write that no scan has seen yet counts as concurrent with the opening",
+        "An instant later, it would have been written into the open directory.",
+    )
+    OPEN_AT_OPENING = (
+        "a file that is open on the receiver holds up no opening",
+        "One open log must not keep a whole site closed.",
+    )
+    HANDED_OVER = (
+        "a change that both admits and shuts out users comes after the files that it waits for",
+        "Only the directory's former users see the file, and only until the change arrives.",
+    )
+    LINGERS = (
+        "a directory lingers in place of a file, with the file's rights or its owner's alone",
+        "It keeps a concurrent write, and shows that to no further user.",
+    )
+    CHANGED_WHILE_STAGED = (
+        "a recursive change of rights has reached the file just before it got its name",
+        "An instant later, the same command would have changed it in the tree.",
+    )
+
+    # What needs a person, or a full scan.
+    PRIVATE_DIRECTORY = (
+        "a private directory is replaced beside a write in it, and a local user may have done so",
+        "Otherwise root would hand one user's files to another; the status names the directory.",
+    )
+    EXCLUDED_IN_THE_WAY = (
+        "the administrator removes an excluded file that is in the way",
+        "No agent may delete a file that is not synced; the status names it.",
+    )
+    IGNORED_IN_THE_WAY = (
+        "the administrator removes an ignored file that is in the way",
+        "No agent may delete a file that is not synced; the status names it.",
+    )
+    UNREPORTED = (
+        "a write through an ignored hard link waits for a full scan",
+        "Ignored paths are not watched, as their user has asked.",
+    )
+
+    # What the oracle can't tell from the disks. The user sees no fault.
+    EQUAL_WRITES = (
+        "a disk doesn't show which of two equal writes its user has replaced",
+        "The write that stands may have been concurrent with all later ones.",
+    )
+    EQUAL_POINTERS = (
+        "two acts have made the same pointer",
+        "The one that has arrived may be the one that follows no file.",
+    )
+    EQUAL_DIRECTORY = (
+        "an equal directory was made anew, which beats the deletion and shows no arrival",
+        "The peer rightly keeps its directory.",
+    )
+    NAME_CHANGED_AGAIN = ("one of the names has changed again", "The old name may have gone by the later change.")
+    COPY_TOUCHED = ("a user has changed or moved a copy", "It is his file then, which no limit may remove.")
+    MUTATED = ("a mutation has added other operations", "These may end in what only an administrator can decide.")
