@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from .access import OPEN, Access, grants_more, opened_level
 from .acl import ACCESS_ACL
-from .entry import Entry, Kind, Observation
+from .entry import Entry, Kind, Observation, lingering
 
 FILES = frozenset((Kind.FILE, Kind.FIFO, Kind.CHAR, Kind.BLOCK))
 """Regular and special files. Users open them by their own permissions, so all of them count as files here."""
@@ -23,6 +23,11 @@ def is_closed(seen: Observation) -> bool:
     if seen.kind is not Kind.DIR:
         return False
     return seen.mode & _GROUP_AND_OTHERS != _GROUP_AND_OTHERS or any(key == ACCESS_ACL for key, _ in seen.xattrs)
+
+
+def as_directory(entry: Entry) -> Entry:
+    """A tombstone counts, too: a deleted directory gets its permissions while something in it is alive."""
+    return lingering(entry) if entry.deleted else entry
 
 
 def opens(old: Observation | None, new: Observation | None) -> bool:

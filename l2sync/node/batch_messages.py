@@ -106,7 +106,8 @@ class BatchMessages(Component):
             self.ctx.cluster.progress(sender.session, message.batch, now)
             self._incoming_batches.entries(sender.id, (sender.session, message.batch), shared, payload, now)
         elif isinstance(payload, Digests):
-            payload = self._incoming_batches.commits.opening_gate.without_replies(sender.session, shared, payload, now)
+            checks = self._incoming_batches.commits.opening_checks
+            payload = checks.without_replies(sender.session, shared, payload, now)
             self._anti_entropy.take(sender.id, shared, payload, now)
         elif isinstance(payload, Waiting):
             self._files_in_use.take(sender.session, shared, payload)

@@ -84,8 +84,8 @@ class Components:
             IgnoredEntries(ctx),
             # Batches before all that compares or holds trees: a comparison of a tree that is about to change is wasted.
             self.incoming_batches,
-            self.incoming_batches.commits.opening_gate,
-            RestoreCommits(ctx, self.incoming_batches.batches),
+            self.incoming_batches.commits.opening_checks,
+            RestoreCommits(ctx, self.incoming_batches),
             self.outgoing_batches,
             BatchMessages(
                 ctx,

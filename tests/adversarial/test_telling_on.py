@@ -213,7 +213,7 @@ def test_an_entry_that_cannot_be_told_is_named_and_the_others_go() -> None:
     shared.tree.put(replace(bloated(MAX_PAYLOAD), path=TreePath(b"bloated")))
     shared.unsent.named[TreePath(b"bloated")] = True
     assert work_goes_on(world, b"after")
-    named = {one.path: one.failure.reason for one in shared.path_failures.all()}
+    named = {one.path: one.reason for one in shared.path_failures.all()}
     assert "cannot be sent to the other nodes" in named[TreePath(b"bloated")], "also after another look"
     assert all(TreePath(b"bloated") not in node(host).trees["www"].tree for host in honest(world)[1:])
     world.write(world.hosts[0], b"bloated", b"small again")

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from itertools import count
 
 from blake3 import blake3
 from msgspec.structs import astuple
 
+from l2sync.base.commit_outcome import Outcome
 from l2sync.base.in_use import IN_USE
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import (
@@ -127,6 +129,7 @@ class SimDisk:
     brake: int = 50
     grace: int = 60 * SECOND
     spares: Callable[[TreePath, bool], bool] | None = None
+    reusable: deque[dict[bytes, bytes]] = field(default_factory=lambda: deque(maxlen=8))
     kept: dict[TreePath, Node] = field(default_factory=dict)
     """Files that other nodes have deleted here, which `GiveBack` restores."""
     exclude: ExcludeRules = NOTHING
@@ -344,7 +347,7 @@ class SimDisk:
             case Commit(_, key, targets, last):
                 return self._commit(key, targets, last)
             case Discard(_, key):
-                self.staged.pop(key, None)
+                self._end(key, ())
             case ReadChunks(_, key, reads):
                 return ChunksRead(self.name, key, tuple((r.index, self._read(r)) for r in reads))
         return None
@@ -378,6 +381,8 @@ class SimDisk:
         }
         for _, staged in self.staged.values():
             local.update(staged)
+        for staged in self.reusable:
+            local.update(staged)
         needed = {chunk.hash for entry in entries for chunk in entry.chunk_list()}
         have = {h: local[h] for h in needed if h in local}
         self.staged[key] = (chunks, have)
@@ -385,13 +390,11 @@ class SimDisk:
         return Prepared(self.name, key, missing, {})
 
     def _commit(self, key: tuple[int, int], targets: tuple[Target, ...], last: bool) -> Committed:
-        _, have = self.staged.get(key, ([], {}))
-        if last:
-            self.staged.pop(key, None)
+        have = dict(self.staged.get(key, ([], {}))[1])
         for node in list(self.files.values()):
             if node.kind is Kind.FILE:
                 have.update((c.hash, p) for c, p in zip(chunks_of(node.data), pieces_of(node.data), strict=True))
-        applied, changed, failed = [], [], {}
+        applied, changed, failed, outcomes = [], [], {}, {}
         order = sorted(targets, key=lambda t: (t.entry.deleted, -len(t.entry.path) if t.entry.deleted else 0))
         for target in order:
             entry = target.entry
@@ -419,7 +422,8 @@ class SimDisk:
                     failed[entry.path] = "no directory"
                     continue
             below = [p for p in self.files if p != entry.path and covers(entry.path, p)]
-            lacks_source = has_followed(entry) and any(chunk.hash not in have for chunk in entry.chunk_list())
+            if lacks_source := any(chunk.hash not in have for chunk in entry.chunk_list()):
+                outcomes[entry.path] = Outcome.NO_CONTENT
             if (entry.kind is not Kind.DIR and below) or lacks_source or _is_unmoved(target, targets, applied):
                 changed.append(entry.path)
                 continue
@@ -433,7 +437,16 @@ class SimDisk:
                 self.indexed_inodes[entry.path] = self.files[entry.path].inode
             self.index[entry.path] = entry
             applied.append(entry)
-        return Committed(self.name, key, tuple(applied), tuple(changed), failed)
+        waiting = {*changed, *(path for path, reason in failed.items() if reason == IN_USE)}
+        if last:
+            self._end(key, (target.entry for target in targets if target.entry.path not in waiting))
+        return Committed(self.name, key, tuple(applied), tuple(changed), failed, (), outcomes)
+
+    def _end(self, key: tuple[int, int], used: Iterable[Entry]) -> None:
+        """End a batch. As a store does, keep the content that its commits have not used."""
+        _, have = self.staged.pop(key, ([], {}))
+        if unused := have.keys() - {chunk.hash for entry in used for chunk in entry.chunk_list()}:
+            self.reusable.append({digest: have[digest] for digest in unused})
 
 
 def _is_unmoved(target: Target, targets: tuple[Target, ...], applied: list[Entry]) -> bool:

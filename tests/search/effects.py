@@ -8,7 +8,8 @@ from typing import Any
 from l2sync.modtree import Entry, Observation
 from l2sync.node import Node, api
 from l2sync.node.base.context import Context
-from l2sync.node.receive.opening_gate import OpeningGate
+from l2sync.node.receive.incoming_batches import IncomingBatches
+from l2sync.node.tree.pending_set import PendingSet
 
 from .host import current_agent
 
@@ -16,7 +17,21 @@ from .host import current_agent
 def trace_effects() -> None:
     _before(Context, "emit", _describe)
     _before(Node, "disk_reported", _describe)
-    _before(OpeningGate, "listed", lambda batch: f"batch {batch.number} of node {batch.peer}: {_all(batch.entries)}")
+    _before(
+        IncomingBatches, "_begin", lambda batch: f"batch {batch.number} of node {batch.peer}: {_all(batch.entries)}"
+    )
+    _trace_waits()
+
+
+def _trace_waits() -> None:
+    set_wait = PendingSet.set_wait
+
+    def traced(pending, record, wait):
+        if wait != record.wait and (agent := current_agent()) is not None:
+            agent.host.note(f"      waits{' briefly' * wait.is_brief}: {_one(record.entry)}: {wait.text}")
+        set_wait(pending, record, wait)
+
+    PendingSet.set_wait = traced
 
 
 def _before(owner: type, name: str, describe: Callable[[Any], str | None]) -> None:

@@ -59,9 +59,9 @@ def replace_io() -> None:
         store.commit = _noting_restores(store.commit)
         forecast = release.module("agent.runtime.scan_forecast")
         forecast.threading = SimpleNamespace(Thread=inline_thread, Event=forecast.threading.Event)
-    IncomingBatch.advance = _noting_deferrals(IncomingBatch.advance)
+    IncomingBatch.advance = _noting_deferrals(IncomingBatch.advance, _is_pending)
     old_batch = Release.V0_3_0.module("node.batches.incoming_batch").IncomingBatch
-    old_batch.advance = _noting_deferrals(old_batch.advance)
+    old_batch.advance = _noting_deferrals(old_batch.advance, lambda batch, path: path in batch.put_off)
     trio.to_thread.run_sync = run_in_no_thread
     msgspec.structs.fields = cache(msgspec.structs.fields)  # it evaluates annotations for each configuration
     sqlite3.connect = partial(_connect, sqlite3.connect)
@@ -75,11 +75,15 @@ def _noting_restores(commit: Callable[..., T]) -> Callable[..., T]:
     return noted
 
 
-def _noting_deferrals(advance):
+def _is_pending(batch, path):
+    return any(record.wait is not None for record in batch.shared.pending.at(path))
+
+
+def _noting_deferrals(advance, is_deferred):
     def noted(batch, state):
         for entry in batch.entries.exceptions:
             if entry.kind.name == "DIR" and entry.is_pointer:
-                current_agent().host.has_deferred[os.fsdecode(entry.path)] = entry.path in batch.put_off
+                current_agent().host.has_deferred[os.fsdecode(entry.path)] = is_deferred(batch, entry.path)
         advance(batch, state)
 
     return noted

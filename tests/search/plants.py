@@ -69,18 +69,12 @@ PLANTS = {
     "unconfined": Plant(
         "a joining host's files keep their modes when their directory is opened",
         ("disclosure",),
-        (Edit("l2sync/node/receive/confinement.py", "plan.take(narrower)", "pass"),),
+        (Edit("l2sync/node/rights/confinement.py", "plan.take(narrower)", "pass"),),
     ),
     "early-opening": Plant(
         "a directory opens before its writer's removals in it have arrived",
         ("disclosure",),
-        (
-            Edit(
-                "l2sync/node/receive/opening_gate.py",
-                "admitted = _without_blocked(checks, batch, admitted, plan, now)",
-                "pass",
-            ),
-        ),
+        (Edit("l2sync/node/receive/planner.py", "    _openings,\n", ""),),
     ),
     "skipped-grace": Plant(
         "a user's lock has no grace if its holder vanishes during a batch, as in 0.2.0",
@@ -125,7 +119,7 @@ PLANTS = {
     "ignored-received": Plant(
         "a host takes the changes of others at the paths that it ignores, as in 0.3.0",
         ("ignored", "convergence"),
-        (Edit("l2sync/node/receive/entry_filter.py", "entries = _without_ignored(ctx, shared, entries, now)", "pass"),),
+        (Edit("l2sync/node/receive/entry_filter.py", "entries = _without_ignored(ctx, shared, entries)", "pass"),),
         needs_rules=True,
     ),
     "ignored-sent": Plant(

@@ -9,6 +9,7 @@ from l2sync.modtree import ModTree, Observation, TreePath
 from l2sync.node import api
 from l2sync.node.api.effects import RecordLastFinal
 from l2sync.store import TreeOptions, TreeStore
+from l2sync.store.commit.outcomes import outcomes_of
 from l2sync.store.index.suspect_paths import read_suspect_paths, write_suspect_paths
 from l2sync.store.scan.scan_result import rewritten_paths
 from l2sync.store.tree_store import run_commit
@@ -90,7 +91,8 @@ class RealDisk:
                 return api.Stored(_NAME, key, sum(len(data) for _, data in chunks))
             case api.Commit(_, key, targets, last):
                 done, leftovers = run_commit(store, key, targets, last)
-                return api.Committed(_NAME, key, tuple(done.applied), tuple(done.changed), dict(done.failed), leftovers)
+                applied, changed = tuple(done.applied), tuple(done.changed)
+                return api.Committed(_NAME, key, applied, changed, dict(done.failed), leftovers, outcomes_of(done))
             case api.Explain(_, token, path):
                 return api.Explained(_NAME, token, store.explain(path).ignored)
             case api.Discard(_, key):

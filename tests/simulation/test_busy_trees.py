@@ -111,7 +111,7 @@ def test_a_failed_path_is_tried_again_while_logs_grow(size: int) -> None:
         return bool(found)
 
     assert busy.run(10, fail)
-    assert busy.run(30, lambda: b"a/b/upload" in late.node.ctx.trees["www"].path_failures.failing)
+    assert busy.run(30, lambda: b"a/b/upload" in late.node.ctx.trees["www"].pending.faults())
     assert busy.run(60, lambda: b"a/b/upload" in late.disk.files)
 
 

@@ -87,7 +87,7 @@ def test_the_deletion_waits_for_a_lock(world: WatchedWorld) -> None:
     assert mode(world.closed[2]) == 0o700
     node = world.hosts[2].node
     assert node is not None
-    assert "until closed/sub/key" in node.ctx.trees["www"].path_failures.failing[TreePath(b"closed")].reason
+    assert "until closed/sub/key" in node.ctx.trees["www"].pending.faults()[TreePath(b"closed")].wait.text
     world.submit(world.hosts[1], api.UnlockRequest(2, 1))
     assert world.run(SECOND, lambda: mode(world.closed[2]) == 0o755)
     world.converge()

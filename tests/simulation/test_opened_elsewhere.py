@@ -15,7 +15,6 @@ from l2sync.base.time_units import MS
 from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.node.receive import entry_filter, incoming_batches
-from l2sync.node.receive.orphans import NO_DIRECTORY
 from l2sync.store import TreeOptions, TreeStore
 from tests.rig.world import SECOND
 
@@ -610,9 +609,9 @@ def test_an_opening_gets_its_link_although_the_target_has_an_orphan(world):
     world.run(1500 * MS)  # between two requests for what is withheld, whose replies have the directory
     write(closed / "new/page", b"second")
     world.scan(OPENER)
-    failing = world.hosts[BEHIND].node.ctx.trees["www"].path_failures.failing
-    assert world.run(SECOND, lambda: b"closed/new/page" in failing)
-    assert failing[b"closed/new/page"].reason == NO_DIRECTORY and mode(world.closed[BEHIND]) == 0o750
+    world.run(SECOND)
+    (page,) = world.hosts[BEHIND].node.ctx.trees["www"].pending.at(b"closed/new/page")
+    assert page.wait.is_brief and mode(world.closed[BEHIND]) == 0o750
 
     def check_links(*_):
         assert all((one / "current").exists() for one in world.closed if (one / "current").is_symlink())
@@ -640,7 +639,7 @@ def test_an_opening_gets_its_link_although_the_target_has_failed_before(world, m
         patch.setattr(world.disks[BEHIND], "handle", fail_new)
         write(closed / "new", b"text")
         world.scan(OPENER)
-        assert world.run(SECOND, lambda: world.hosts[BEHIND].node.ctx.trees["www"].path_failures.failing)
+        assert world.run(SECOND, lambda: world.hosts[BEHIND].node.ctx.trees["www"].pending.faults())
     closed.chmod(0o705)
     link.unlink()
     link.symlink_to("new")

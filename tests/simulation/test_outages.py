@@ -12,7 +12,7 @@ from l2sync.frames import Verdict
 from l2sync.modtree import ModTree
 from l2sync.node import Node, api
 from l2sync.node.convergence import anti_entropy, local_changes
-from l2sync.node.receive import batch_commits, commit_stages, incoming_batches
+from l2sync.node.receive import batch_commits, commit_stages, incoming_batches, next_commit
 from l2sync.node.send import batch_composer, outgoing_batch, outgoing_batches
 from l2sync.node.tree import shared_tree
 from l2sync.node.tree.merge_plan import MergePlan
@@ -85,8 +85,8 @@ POINTS: list[tuple[Any, str]] = [
     (incoming_batches.IncomingBatches, "_begin"),
     (incoming_batches.IncomingBatches, "_store"),
     (batch_commits.BatchCommits, "_next_commit"),
-    (batch_commits.BatchCommits, "_report"),
-    (batch_commits, "make_plan"),
+    (batch_commits.BatchCommits, "_end"),
+    (next_commit, "make_plan"),
     (commit_stages.CommitStages, "next"),
     (anti_entropy.AntiEntropy, "tick"),
     (MergePlan, "as_targets"),

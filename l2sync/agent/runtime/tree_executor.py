@@ -25,6 +25,7 @@ from l2sync.node import api
 from l2sync.node.api.effects import DiskRequest, RecordLastFinal, StorePositions
 from l2sync.node.api.events import PositionsStored
 from l2sync.store import Seen, TreeOptions, TreeStore
+from l2sync.store.commit.outcomes import outcomes_of
 from l2sync.store.history.restore import RestoreResult
 from l2sync.store.index.positions import read_positions, write_positions
 from l2sync.store.index.suspect_paths import write_suspect_paths
@@ -295,7 +296,9 @@ class TreeExecutor:
                 unclosed_directories(self.store).relied_on = effect.relied_on
                 result, leftovers = run_commit(self.store, effect.key, effect.targets, effect.last)
             applied, changed = PackedEntries.of(result.applied), tuple(result.changed)
-            return api.Committed(self.name, effect.key, applied, changed, dict(result.failed), leftovers)
+            return api.Committed(
+                self.name, effect.key, applied, changed, dict(result.failed), leftovers, outcomes_of(result)
+            )
 
         def finish(result: outcome.Outcome[api.Committed]) -> None:
             placing.end(self._clock(), isinstance(result, outcome.Value))

@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
+from l2sync.base.commit_outcome import Outcome
+from l2sync.base.in_use import IN_USE
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath
 from l2sync.modtree.ignore_rules import IgnoreRules
 
@@ -86,6 +88,16 @@ class Committed:
     failed: Mapping[TreePath, str]
     leftovers: tuple[TreePath, ...] = ()
     """The directories that were to be deleted, and that ``applied`` has as lingering, for their ignored files."""
+    outcomes: Mapping[TreePath, Outcome] = field(default_factory=dict)
+    """Why each target is not in place. See `outcome`."""
+
+    def outcome(self, path: TreePath) -> Outcome:
+        """Why a target is not in place. A driver need not give ``outcomes``: the other fields then tell."""
+        if path in self.outcomes:
+            return self.outcomes[path]
+        if path in self.failed:
+            return Outcome.IN_USE if self.failed[path] == IN_USE else Outcome.FAILED
+        return Outcome.CHANGED
 
 
 @dataclass(frozen=True, slots=True)

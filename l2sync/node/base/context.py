@@ -189,6 +189,12 @@ class Context:
                     if state.tree == tag and (not readiness(state) or exclusion(peer, shared) is None):
                         yield peer, state
 
+    def is_syncing_with(self, shared: SharedTree, session: int) -> bool:
+        """Whether a session is online, and syncs a tree with this node or has yet to announce its trees."""
+        if (peer := next((peer for peer in self.online() if peer.session == session), None)) is None:
+            return False
+        return not peer.pinged or any(other is peer for other, _ in self.sharing(shared))
+
     def comparable(self, shared: SharedTree) -> Iterator[tuple[Peer, TreeState]]:
         """As `sharing`, for those who compare digests or counts: see `PeerParts.comparable`."""
         return ((peer, shared.parts.comparable(peer, state)) for peer, state in self.sharing(shared))

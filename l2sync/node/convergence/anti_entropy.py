@@ -25,9 +25,10 @@ from l2sync.modtree import Piece as TreePiece
 from l2sync.node.api import BatchKey, ScanParts
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
-from l2sync.node.base.probe import is_probe
+from l2sync.node.base.subtree_query import is_query
 from l2sync.node.joining.tree_join import TreeJoin
 from l2sync.node.receive.incoming_batches import IncomingBatches
+from l2sync.node.receive.retries import drop_unwanted
 from l2sync.node.safety.tombstone_gc import TombstoneGc
 from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.shared_tree import SharedTree
@@ -160,9 +161,8 @@ class AntiEntropy(Component):
         if len(digests) == 1:
             if ready:
                 self.tombstone_gc.in_step(shared)
-                shared.path_failures.failing.clear()  # no node has a version that is missing here
+                drop_unwanted(shared, now)
                 shared.unsent.pointers.maybe_missed.clear()
-                shared.caught_up.skipped.clear()
             shared.ignored.in_step()
             current.differ_since, current.wait, current.is_theirs = None, 0, False
             return
@@ -252,8 +252,8 @@ class AntiEntropy(Component):
         """
         if not message.pieces or not self._can_compare(peer, shared):
             return
-        if is_probe(message):
-            self._reply_to_probe(peer, shared, message, now)
+        if is_query(message):
+            self._reply_to_query(peer, shared, message, now)
         elif batches := self._incoming_batches.advancing(shared, now):
             waiting = self._waiting[shared.name]
             waiting.append(_Waiting(now, peer, message, _memory(message), batches))
@@ -269,7 +269,7 @@ class AntiEntropy(Component):
     def _view(self, peer: int | None, shared: SharedTree) -> ModTree:
         return shared.parts.view(None if peer is None else self.ctx.cluster.peers.get(peer))
 
-    def _reply_to_probe(self, peer: int, shared: SharedTree, message: Digests, now: int) -> None:
+    def _reply_to_query(self, peer: int, shared: SharedTree, message: Digests, now: int) -> None:
         """Send the pieces that a peer needs to open a directory, unless a scan may have more changes in it."""
         if shared.scanned and not shared.found and shared.scan_parts is ScanParts.NONE:
             view = self._view(peer, shared)
@@ -393,8 +393,7 @@ def _rank(peer: int, state: TreeState) -> tuple[bool, int]:
 
 def _due(shared: SharedTree, path: TreePath, now: int) -> bool:
     """Whether to ask again for a path whose last version could not be put in place."""
-    failure = shared.path_failures.failing.get(path)
-    return failure is None or failure.retry_at <= now
+    return all(record.wait is None or record.wait.is_due(now) for record in shared.pending.at(path))
 
 
 def _many(shared: SharedTree) -> bool:

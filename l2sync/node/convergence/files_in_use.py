@@ -5,10 +5,10 @@ from __future__ import annotations
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline
 from l2sync.frames import Feature, Waiting
-from l2sync.modtree import TreePath, ancestors, tree_path
+from l2sync.modtree import directories_above, tree_path
 from l2sync.node.api import CheckWriters, Committed, DiskEvent, WritersChecked
 from l2sync.node.base.component import Component
-from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
+from l2sync.node.base.context import Context
 from l2sync.node.tree.path_failures import MAX_NAMED, WaitingPaths
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -17,10 +17,7 @@ CHECK_INTERVAL = SECOND // 2
 
 
 class FilesInUse(Component):
-    """Tells peers which paths wait here, and asks for their versions again when the files are closed.
-
-    The disk keeps the received content meanwhile, so only the entries are sent again.
-    """
+    """Tells peers which paths wait here, and ends their wait when the files are closed."""
 
     def __init__(self, context: Context) -> None:
         self.ctx = context
@@ -35,7 +32,9 @@ class FilesInUse(Component):
         """A commit may have left paths waiting, or their files have been closed."""
         if isinstance(event, WritersChecked):
             self._checking.discard(shared.name)
-            self._ask_again(shared, shared.path_failures.closed(event.closed, now), now)
+            # The replacement of a directory above has waited with them.
+            paths = directories_above(event.closed).union(event.closed)
+            shared.pending.retry([record for path in sorted(paths) for record in shared.pending.at(path)], now)
         elif isinstance(event, Committed) and event.failed and shared.path_failures.waiting():
             self._due.setdefault(shared.name, now + CHECK_INTERVAL)
         else:
@@ -62,20 +61,6 @@ class FilesInUse(Component):
     def forget(self, shared: SharedTree, now: int) -> None:
         """The disk's answer will be dropped."""
         self._checking.discard(shared.name)
-
-    def _ask_again(self, shared: SharedTree, paths: list[TreePath], now: int) -> None:
-        """Ask one peer for these paths, and for the directories above, whose replacement has waited with them."""
-        if not paths:
-            return
-        sources = [
-            (not shared.parts.is_covered_by(peer), bool(state.state & TreeFlag.APART), peer.id)
-            for peer, state in self.ctx.comparable(shared)
-            if readiness(state) == TreeReadiness.READY and state.digest != shared.digest
-        ]
-        if not sources:
-            return  # a comparison of trees brings them when a peer has them
-        wanted = sorted(set(paths).union(*map(ancestors, paths)))
-        self.ctx.ask_for(shared, ((path, False) for path in wanted), now, min(sources)[-1])
 
     def _announce(self, shared: SharedTree, now: int) -> None:
         waiting = shared.path_failures.waiting_here()

@@ -124,8 +124,7 @@ class LocalChanges(Component):
         rejoin = shared.stale_rejoin  # a comparison tells what may be sent of the paths that it covers
         shared.offer([path for path in healed if path in shared.tree and not (rejoin and rejoin.covers(path))], now)
         if event.whole:
-            shared.path_failures.retry_now(now)
-            self._hold_manager.deletion_restore.try_again(shared, now)
+            shared.pending.retry_failed(now)
 
     def _note_unread(self, shared: SharedTree, event: Observed) -> None:
         is_new = (shared.joining and not shared.sends_only) or shared.has_lost_state

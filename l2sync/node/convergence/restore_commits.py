@@ -22,7 +22,7 @@ from l2sync.node.api.requests import CommitRestoreRequest, IssueRestoreRequest, 
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.receive.commit_stages import CommitStages
-from l2sync.node.receive.incoming_batch import IncomingBatch
+from l2sync.node.receive.incoming_batches import IncomingBatches
 from l2sync.node.safety.rollback import reissue
 from l2sync.node.tree.merge_plan import make_plan
 from l2sync.node.tree.shared_tree import SharedTree
@@ -56,7 +56,7 @@ class _Running:
 class RestoreCommits(Component):
     """The portions of restores that are being committed. ``incoming``: the batches of peers."""
 
-    def __init__(self, context: Context, incoming: Mapping[BatchKey, IncomingBatch]) -> None:
+    def __init__(self, context: Context, incoming: IncomingBatches) -> None:
         self.ctx, self._incoming = context, incoming
         self._running: dict[BatchKey, _Running] = {}
 
@@ -113,7 +113,8 @@ class RestoreCommits(Component):
     ) -> list[TreePath]:
         """The living entries below a directory that is gone, or more open than the restore's plan has assumed."""
         own = {one.path for one in request.entries.exceptions if one.kind is Kind.DIR} - failed.keys()
-        stages = [one.rounds for one in self._incoming.values() if one.shared is shared and one.rounds is not None]
+        running = self._incoming.commits.running.items()
+        stages = [commit.stages for key, commit in running if self._incoming.batches[key].shared is shared]
         coming = {one.entry.path: one.entry for each in stages for one in chain(each.doing.exceptions, *each.waiting)}
 
         @cache
@@ -147,7 +148,6 @@ class RestoreCommits(Component):
             else:
                 unsent.named[path] = True  # a walk would miss it: later writes may have been sent already
         stages.done(event)
-        stages.take_stranded()
         if stages.waiting:
             self._next_stage(event.key, running)
             return

@@ -29,7 +29,6 @@ _CALM = 2 * SECOND
 COUNT_EACH = 10 * SECOND
 PATIENCE = 120 * SECOND
 """ns without an arrival after which the wait ends. Trees may differ for ever in something else."""
-_ASKED_AT_ONCE = 1000
 _NAMED = 5
 
 
@@ -123,15 +122,6 @@ class DeletionRestore(Component):
         wanted = set(paths) | (known[1].paths if known is not None else set())
         self._fetched[shared.name] = len(wanted), _Expected(wanted, lambda one: bool(one and one.version.dots))
         self._ask_for(shared, [path for path in wanted if wanted.isdisjoint(ancestors(path))], True, now)
-
-    def try_again(self, shared: SharedTree, now: int) -> None:
-        """Ask again for versions that could not be put in place, since the next comparison may be minutes away.
-
-        If some of them work now, the trees differ anew, so they are soon compared for the others.
-        """
-        if (failing := shared.path_failures.failing) and shared.paused is None and not shared.sends_only:
-            paths = sorted(failing, key=lambda path: (failing[path].deletion, path))  # those may wait for the others
-            self._ask_for(shared, paths[:_ASKED_AT_ONCE], False, now)
 
     def _ask_for(self, shared: SharedTree, paths: Iterable[TreePath], below: bool, now: int) -> None:
         """Ask a peer that has the tree to send these paths again; with ``below``, also everything below them."""

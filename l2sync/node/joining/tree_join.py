@@ -210,7 +210,7 @@ class TreeJoin(Component):
 
     def _unblock(self, shared: SharedTree, first_merge: FirstMerge, ready: list[Peer], now: int) -> None:
         """Deal with the paths that anti-entropy doesn't settle: those that are gone, fail, or are equal already."""
-        failing, left = shared.path_failures.failing, sorted(first_merge.uncompared or ())
+        failing, left = shared.pending.faults(), sorted(first_merge.uncompared or ())
         first_merge.compared(path for path in left if path not in shared.tree)
         if failing:
             left = [

@@ -17,7 +17,7 @@ from l2sync.node.api import BatchKey
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
 from l2sync.node.base.per_tree import PerTree
-from l2sync.node.base.probe import MAX_PREFIX, Place, parts
+from l2sync.node.base.subtree_query import MAX_PREFIX, Place, parts
 from l2sync.node.receive.incoming_batches import IncomingBatches
 from l2sync.node.tree.shared_tree import SharedTree
 

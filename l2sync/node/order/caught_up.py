@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass, field
-from itertools import islice
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Peer
-from l2sync.modtree import TreePath
 
-_MAX_SKIPPED = 10_000
 RELAY_PERIOD = 20 * SECOND
 """For so long (ns) after a comparison, its responder counts all batches as maybe missed. Its peer relies on half."""
 
@@ -21,14 +17,10 @@ class CaughtUp:
 
     deferred: dict[int, int] = field(default_factory=dict)
     """The peers with which this node has to catch up, each with the last batch of which pointers were deferred."""
-    directories: set[TreePath] = field(default_factory=set)
-    """Some of the deferred directories. Nothing below them can be put in place."""
     misses: int = 0
     """How often a batch was missed."""
     missed_at: int = -(1 << 62)
     """When the last one was, or was still under way (ns)."""
-    skipped: set[TreePath] = field(default_factory=set)
-    """The paths that `skip` has counted since all digests were last equal."""
     _since: dict[int, tuple[int, int, int]] = field(default_factory=dict)
     """The peers that are caught up with: the last batch that came too early, `stream_gaps`, and ``relays_until``."""
 
@@ -59,22 +51,10 @@ class CaughtUp:
         if self._since:
             self.missed(now)
 
-    def skip(self, paths: Iterable[TreePath], now: int) -> None:
-        """A commit has left out these paths, because a user changed what it needed. They count as missed.
-
-        Each counts once: a path that is left out every time must not hold up pointers for ever.
-        """
-        before = len(self.skipped)
-        self.skipped.update(islice((path for path in paths if path not in self.skipped), _MAX_SKIPPED - before))
-        if len(self.skipped) > before:
-            self.missed(now)
-
     def forget(self, session: int) -> None:
         """A peer is offline, or can't help this node to catch up."""
         self._since.pop(session, None)
         self.deferred.pop(session, None)
-        if not self.deferred:
-            self.directories.clear()
 
 
 def stream_gaps(peer: Peer) -> int:

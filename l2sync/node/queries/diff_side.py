@@ -26,6 +26,7 @@ from l2sync.node.base.context import Context
 from l2sync.node.receive.incoming_batches import IncomingBatches
 from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.local_only import face
+from l2sync.node.tree.pending_set import Reason
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.diff import MAX_DIFFERENCES
 from l2sync.schema.status import Cause
@@ -205,13 +206,18 @@ class DiffSide:
 
     def _causes(self, path: TreePath) -> Iterator[Cause]:
         shared = self._shared
-        for _, doing, failure in shared.path_failures.of(path):
-            if doing == "read":
+        for failure in shared.path_failures.of(path):
+            if failure.doing == "read":
                 yield self._cause("unreadable", f"cannot be read: {failure.reason}")
             elif not shared.sends_only:
                 yield self._cause("in_use" if failure.in_use else "failing", f"cannot be updated: {failure.reason}")
+        for record in shared.pending.at(path):
+            if record.wait is not None and not record.is_fault:
+                yield self._cause(
+                    "held" if record.reason is Reason.HELD else "transfer", f"received, but {record.wait.text}"
+                )
         if (below := self._obstacles.get(path)) is not None:
-            reason = shared.path_failures.failing[below].reason
+            reason = next(shared.path_failures.of(below)).reason
             yield self._cause("failing", f"{display_path(below)} cannot be deleted: {reason}")
         if path in shared.local_only.known and shared.receives_only:
             yield self._cause("receive_only", "local changes are not sent (direction = receive)")
@@ -230,8 +236,8 @@ class DiffSide:
     @cached_property
     def _obstacles(self) -> dict[TreePath, TreePath]:
         """For each directory above failed deletions, one of them. What a peer lacks is listed only by its top."""
-        failing = {} if self._shared.sends_only else self._shared.path_failures.failing
-        deletions = (path for path, failure in failing.items() if failure.deletion)
+        failing = {} if self._shared.sends_only else self._shared.pending.faults()
+        deletions = (path for path, record in failing.items() if record.entry.deleted)
         return {above: path for path in deletions for above in ancestors(path) if above and above not in failing}
 
     @cached_property

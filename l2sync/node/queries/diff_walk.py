@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import InvalidPath, Kind, TreePath, ancestors, covers, join_path, steps, tree_path
-from l2sync.node.base.probe import MAX_PREFIX
+from l2sync.node.base.subtree_query import MAX_PREFIX
 from l2sync.schema.status import Cause, Difference
 
 from .diff_side import (

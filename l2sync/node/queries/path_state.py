@@ -32,8 +32,8 @@ class PathState:
 
     def below(self, shared: SharedTree, path: TreePath) -> tuple[tuple[Below, ...], int]:
         """Failed paths below this one: some of them, and the number of all."""
-        found = [told for told in shared.path_failures.all() if told.path != path and covers(path, told.path)]
-        some = tuple(Below(told.path, _about(told), told.failure.reason) for told in found[:MOST_BELOW])
+        found = [failed for failed in shared.path_failures.all() if failed.path != path and covers(path, failed.path)]
+        some = tuple(Below(failed.path, _about(failed), failed.reason) for failed in found[:MOST_BELOW])
         return some, len(found)
 
     def _remarks(self, shared: SharedTree, path: TreePath, seen: Explained, now: int) -> Iterator[Remark]:
@@ -45,9 +45,10 @@ class PathState:
             yield Remark(Note.SCANNING, "")
         if path in shared.local_only.known:
             yield Remark(Note.CHANGED, "and is not sent to other hosts: direction = receive")
-        for told in shared.path_failures.of(path):
-            again = told.failure.retry_s(now)
-            yield Remark(_about(told), told.failure.reason, -1 if again is None else again)
+        for failed in shared.path_failures.of(path):
+            again = failed.retry_s(now)
+            yield Remark(_about(failed), failed.reason, -1 if again is None else again)
+        yield from _pending(shared, path)
         yield from (Remark(Note.PENDING, text, OF_MOUNT) for text in seen.mounted)
         yield from self._on_disk(shared, path, seen)
         yield from self._incoming(shared, path)
@@ -117,8 +118,18 @@ class PathState:
         return "" if before is None else f", waiting for a lock of {self.ctx.holder(before)}"
 
 
-def _about(told: FailedPath) -> Note:
-    return Note.FAILING if told.doing == "apply" else Note.UNREADABLE
+def _pending(shared: SharedTree, path: TreePath) -> Iterator[Remark]:
+    """A remark on the received entries at and below a path that wait without a fault."""
+    waiting = [(record, wait) for record, wait in shared.pending.delayed() if covers(path, record.path)]
+    if waiting:
+        first, wait = min(waiting, key=lambda pair: pair[0].path)
+        which = "" if first.path == path else f" {display_path(first.path)}"
+        entries = [record.entry for record, _ in waiting]
+        yield Remark(Note.PENDING, f"received{which}, but {wait.text}{_how_many(entries, path)}")
+
+
+def _about(failed: FailedPath) -> Note:
+    return Note.FAILING if failed.doing == "apply" else Note.UNREADABLE
 
 
 def _how_many(entries: list[Entry], path: TreePath) -> str:

@@ -233,7 +233,7 @@ class Requests(Component):
                 lines.append(f"{shared.name}: many files are being deleted here; waiting until that has ended")
             if shared.receives_only and (line := self._unsent_changes(shared)):
                 lines.append(line)
-            lines += self._excluded(shared) + self._behind_locks(shared)
+            lines += self._excluded(shared) + self._behind_locks(shared) + _not_applied(shared)
             lines += self.waiting_paths(shared.name)
             lacks = measured[shared.name] if measured else ()
             lines += [f"{shared.name}: {text}" for text in lack_texts(lacks)]
@@ -328,6 +328,15 @@ class Requests(Component):
         if shared.sends_only:
             return "has changes that are not taken here (direction = send)"
         return f"{OTHER_VERSION} ({entries_told(entries)} there, {shared.ignored.compared.alive:,} here)"
+
+
+def _not_applied(shared: SharedTree) -> list[str]:
+    """A sentence on the received entries that wait without a fault, by the oldest."""
+    if not (waiting := shared.pending.delayed()):
+        return []
+    first, wait = min(waiting, key=lambda pair: (pair[0].since, pair[0].path))
+    more = f" and {len(waiting) - 1:,} more" if len(waiting) > 1 else ""
+    return [f"{shared.name}: not applied here yet: {named_path(first.path)}{more}; {wait.text}"]
 
 
 def _not_joined(shared: SharedTree) -> str:

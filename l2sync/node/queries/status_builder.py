@@ -155,8 +155,9 @@ class StatusBuilder:
     def _tree_info(self, shared: SharedTree, now: int) -> TreeInfo:
         transfers, refused = self.transfer_progress.of(shared, now), tuple(self._refused(shared))
         lagging = {one.node for one in transfers.lacks} | {one.node for one in refused}
-        lagging |= {self.ctx.name} if shared.path_failures.failing else set()
-        pending = max(self.outgoing_batches.pending(shared) + self.incoming_batches.pending(shared), transfers.entries)
+        lagging |= {self.ctx.name} if shared.pending else set()
+        received = self.incoming_batches.pending(shared) + len(shared.pending.delayed())
+        pending = max(self.outgoing_batches.pending(shared) + received, transfers.entries)
         state, left_out = "scanning", tuple(excluded(self.ctx, shared))
         if shared.holds.paused_until is not None:
             state = "paused"
@@ -174,8 +175,8 @@ class StatusBuilder:
             behind = pending or transfers.lacks or shared.joining or not self.ctx.in_step(shared)
             state = "syncing" if behind else "partial" if left_out else "in sync"
         failing = tuple(
-            FailureInfo(display_path(path), failure.reason, doing, failure.retry_s(now))
-            for path, doing, failure in islice(shared.path_failures.all(), _FAILING_TOLD)
+            FailureInfo(display_path(failed.path), failed.reason, failed.doing, failed.retry_s(now))
+            for failed in islice(shared.path_failures.all(), _FAILING_TOLD)
         )
         crowded = nlargest(MAX_NAMED, shared.crowded(now).items(), key=lambda group: len(group[1]))
         online = list(self.ctx.online())

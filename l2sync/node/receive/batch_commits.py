@@ -1,52 +1,57 @@
-"""The ends of incoming batches: each is committed once it is complete and its lock has ended, or dropped."""
+"""The commits of a tree: of each incoming batch once it is complete and released, and of what was pending."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, MutableMapping, Sequence
-from functools import cache
+from collections.abc import Container, Iterable, MutableMapping
+from dataclasses import dataclass
+from itertools import count
 
+from l2sync.base.commit_outcome import Outcome
+from l2sync.base.deadlines import earliest
 from l2sync.base.display_path import display_path
 from l2sync.base.wakeups import Wake
 from l2sync.frames import Done, Kind, Stage
-from l2sync.modtree import Entry, Order, Target, TreePath, as_written, directories_above
-from l2sync.modtree.codec import packed_dot
-from l2sync.modtree.merge import kept_directories, sets_only_rights, with_applied_rights
-from l2sync.modtree.opened_directory import FILES
+from l2sync.modtree import TreePath, directories_above
+from l2sync.modtree.merge import kept_directories
 from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.modtree.packed_merge import SUPERSEDING, Relation, compare_with
-from l2sync.modtree.rights_version import is_changed_in_place
-from l2sync.node.api import Adopted, BatchKey, Commit, Committed, Discard, Persist, Rescan
+from l2sync.node.api import Adopted, BatchKey, Commit, Committed, Discard, Prepare, Rescan
 from l2sync.node.base.context import Context
-from l2sync.node.base.probe import digest_in_pieces
-from l2sync.node.deletions.local_undo import make_way
-from l2sync.node.joining.obsolete_entries import merge_rule, set_obsolete_aside
-from l2sync.node.tree.merge_plan import is_news, make_plan
+from l2sync.node.base.per_tree import PerTree
+from l2sync.node.rights.opening_checks import OpeningChecks
+from l2sync.node.tree.merge_plan import is_news
+from l2sync.node.tree.pending_set import Reason, Record, Wait
 from l2sync.node.tree.shared_tree import SharedTree
+from l2sync.transfer import chunk_table
 
-from .closed_ancestors import keep_closed, relied_on
+from .adoption import adopt
 from .commit_queue import CommitQueue
-from .commit_stages import CommitStages
-from .confinement import confine
-from .entry_filter import adopt_standing, without_held_paths
-from .followed_renames import keep_old_names, with_followed_renames
 from .group_commit import absorb, group_of
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
-from .old_names import without_early_old_names
-from .opening_gate import OpeningGate
-from .orphans import release_orphans, without_orphans
-from .partial_peers import blind_replacements, without_relayed_openings
-from .pointer_filter import CATCHING_UP, without_dangling_links, without_early_pointers
+from .next_commit import NextCommit, plan_batch, plan_pending
 from .receive_budget import ReceiveBudget
+from .retries import drop_lost, note_outcomes, request, request_due
 from .staging_requests import StagingRequests
 
-_FAILED_TOLD = 50
+_MAX_REPORTED = 50
+"""Limit of the unapplied paths in a reply to the origin."""
+_REST_PER_RECORD = 50_000
+"""After a plan that found nothing ready, the next waits so long (ns) for each pending entry, to bound the CPU time."""
+
+
+@dataclass(slots=True)
+class _LastPlan:
+    """When a tree's pending set was last planned: the `_inputs` then, and the earliest time (ns) for the next plan."""
+
+    inputs: tuple[int, ...] = ()
+    not_before: int = 0
 
 
 class BatchCommits:
     """Commits incoming batches, or drops them, and removes them from ``batches``.
 
-    Invariant: a tree has one commit at a time, and its plan is made from the tree as it is at that moment.
+    Invariant: a tree has one commit at a time, and its plan is made from the tree as it is at that moment. Pending
+    entries that have become ready go first, as a batch of this node's own session that is never sent.
     """
 
     def __init__(
@@ -57,11 +62,15 @@ class BatchCommits:
         receive_budget: ReceiveBudget,
     ) -> None:
         self.ctx = context
-        self.commit_queue = CommitQueue(batches)
-        self.opening_gate = OpeningGate(context, batches)
+        self.commit_queue = CommitQueue(batches, context.cluster)
+        self.opening_checks = OpeningChecks(context, self.commit_queue.earlier_entries)
+        self.running: dict[BatchKey, NextCommit] = {}
+        """The commits that the disk is working on."""
         self._batches = batches
         self._staging = staging
         self._receive_budget = receive_budget
+        self._numbers = count(1)
+        self._last_plans = PerTree(lambda _: _LastPlan())
         self._paused: set[str] = set()
         """Trees that were paused when their next commit was due."""
         self._unreported: dict[BatchKey, IncomingBatch] = {}
@@ -76,7 +85,7 @@ class BatchCommits:
         if self.commit_queue.is_full_for(batch, now):  # backpressure
             self._unreported[batch.key] = batch
         else:
-            self._done(batch, Stage.STAGED, batch.failed)
+            self._report_staged(batch)
         self.queue(batch, now)
 
     def queue(self, batch: IncomingBatch, now: int) -> None:
@@ -94,61 +103,89 @@ class BatchCommits:
                 self._next_commit(batch.shared, now)
 
     def settle(self, now: int) -> None:
-        """Go on with the commits of trees that are no longer paused, and report what is staged."""
+        """Report what is staged. Go on with trees that are no longer paused, or whose pending entries may be ready."""
         for key, batch in list(self._unreported.items()):
             if not self.commit_queue.is_full_for(batch, now):
                 del self._unreported[key]
-                self._done(batch, Stage.STAGED, batch.failed)
+                self._report_staged(batch)
         for name in [name for name in self._paused if self.ctx.trees[name].paused is None]:
             self._paused.discard(name)
             self._next_commit(self.ctx.trees[name], now)
 
+        for shared in self.ctx.trees.values():
+            if (due := self._plan_due(shared)) is not None and due <= now:
+                self._next_commit(shared, now)
+
+    def handle_timer(self, now: int) -> None:
+        """End the back-offs that are over, and drop what waits for a peer that is gone."""
+        for shared in self.ctx.trees.values():
+            if shared.pending and shared.paused is None:
+                request_due(self.ctx, shared, now)
+                drop_lost(self.ctx, shared, now)
+
+    def next_deadline(self) -> int | None:
+        """When a pending entry may become ready by the passing of time alone (ns)."""
+        trees = [shared for shared in self.ctx.trees.values() if shared.pending and shared.paused is None]
+        return earliest(due for shared in trees for due in (shared.pending.next_retry, self._plan_due(shared)))
+
+    def _plan_due(self, shared: SharedTree) -> int | None:
+        """When to plan a tree's pending set (ns); None if nothing has changed since the last plan, or it can't be."""
+        if not shared.pending or shared.paused is not None or self.commit_queue.is_committing(shared):
+            return None
+        last = self._last_plans[shared]
+        return None if last.inputs == _inputs(shared) else last.not_before
+
     def _next_commit(self, shared: SharedTree, now: int) -> None:
+        """Begin the next commit of a tree, unless one is under way."""
         if shared.paused is not None:
             self._paused.add(shared.name)
-        while shared.paused is None and (batch := self.commit_queue.first(shared)) is not None:
-            if batch.committing:
+        while shared.paused is None and not self.commit_queue.is_committing(shared):
+            drop_lost(self.ctx, shared, now)
+            if (due := self._plan_due(shared)) is not None and due <= now:
+                self._commit_pending(shared, now)
+            elif (batch := self.commit_queue.first(shared)) is not None:
+                self._commit_batch(batch, now)
+            else:
                 return
-            self._form_group(batch)
-            adopt_standing(self.ctx, batch, now)
-            # Another batch may have brought more meanwhile. No local change gives way to what was replaced since.
-            compared = compare_with(shared.tree, batch.relevant.without(batch.failed)).without_stale()
-            changes = shared.tree.changes
-            news = compared.entries.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
-            entries: Sequence[Entry] = without_relayed_openings(self.ctx, batch, news)  # the tree may have changed
-            release_orphans(shared, entries, withheld := self.opening_gate.withheld(shared), now)
-            entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
-            entries = without_held_paths(batch, without_dangling_links(batch, entries, withheld))
-            entries, unknown = self.opening_gate.admit(batch, without_early_old_names(batch, entries), now)
-            if withheld:  # this batch may have ended the check
-                release_orphans(shared, entries, (), now)
-            rule = merge_rule(shared, self.ctx.day(now))
-            entries = PackedEntries.of(entries) + make_way(self.ctx, shared, entries, rule.one, now)
-            set_obsolete_aside(self.ctx, shared, entries, now)
-            is_current = shared.tree.changes == changes
-            rule = rule._replace(blind=blind_replacements(self.ctx, shared, entries))
-            entries, new_names = with_followed_renames(batch, entries)
-            plan = make_plan(shared.tree, entries, shared.receives_only, rule, compared if is_current else None)
-            keep_old_names(plan, new_names)
-            batch.put_off.update(dict.fromkeys(sorted(plan.postponed), CATCHING_UP))  # so that the origin's flush waits
-            keep_closed(plan, batch.closed)
-            confine(self.ctx, shared, plan, unknown)
-            if shared.stale_rejoin is not None:
-                shared.stale_rejoin.made.update(*plan.conflict_copies.values())
-            batch.advance(CommitState.COMMITTING)
-            batch.rounds, batch.relied_on = CommitStages.of(plan), relied_on(self.ctx, batch, entries)
-            self._receive_budget.forget(batch.key)
-            if any(batch.rounds.waiting) or batch.rounds.files:
-                if batch.content is ContentState.IN_MEMORY:
-                    # The disk has not been asked yet, since the batch was small: it now stages and commits in one go.
-                    self._staging.prepare(batch, Wake.STAGING.urgency)
-                self._commit_round(batch)
-                return
+
+    def _commit_pending(self, shared: SharedTree, now: int) -> None:
+        last = self._last_plans[shared]
+        last.inputs = _inputs(shared)
+        commit = plan_pending(self.ctx, shared, self.opening_checks)
+        if commit is None or not commit.has_targets:
+            last.not_before = now + _REST_PER_RECORD * len(shared.pending)
+        if commit is None:
+            return
+        key = self.ctx.cluster.session, next(self._numbers)
+        batch = IncomingBatch(key, self.ctx.cluster.id, shared, ContentState.STAGED, CommitState.QUEUED)
+        self._batches[key] = batch
+        self.commit_queue.add(batch)
+        if commit.has_targets and any(record.needs_content(shared.tree) for record in commit.records):
+            entries = PackedEntries.of([record.entry for record in commit.records])
+            self.ctx.emit(Prepare(shared.name, key, entries, tuple(chunk_table(entries).chunks), Wake.STAGING.urgency))
+        self._begin(batch, commit, now)
+
+    def _commit_batch(self, batch: IncomingBatch, now: int) -> None:
+        self._form_group(batch)
+        commit = plan_batch(self.ctx, batch, self.opening_checks)
+        if batch.content is ContentState.IN_MEMORY:
+            # The disk has not been asked yet, since the batch was small. It also keeps the content of what waits.
+            if commit.has_targets:
+                self._staging.prepare(batch, Wake.STAGING.urgency)
+            elif batch.unstored and any(record.wait is not None for record in commit.received):
+                self._staging.prepare(batch)
+        self._begin(batch, commit, now)
+
+    def _begin(self, batch: IncomingBatch, commit: NextCommit, now: int) -> None:
+        batch.advance(CommitState.COMMITTING)
+        self._receive_budget.forget(batch.key)
+        if commit.has_targets:
+            self.running[batch.key] = commit
+            self._commit_stage(batch, commit)
+        else:
             self._staging.discard(batch)
-            self.ctx.emit(Discard(shared.name, batch.key))
-            self._remove(batch, CommitState.COMMITTED)
-            self._note_failures(batch, batch.failed, now)
-            self._done(batch, Stage.COMMITTED, batch.failed)
+            self.ctx.emit(Discard(batch.shared.name, batch.key))
+            self._end(batch, commit, now)
 
     def _form_group(self, batch: IncomingBatch) -> None:
         """Let a batch take over the small ones that wait behind it."""
@@ -163,143 +200,100 @@ class BatchCommits:
             other.advance(CommitState.COMMITTING)
             self._remove(other, CommitState.COMMITTED)
 
-    def _commit_round(self, batch: IncomingBatch) -> None:
-        assert batch.rounds is not None
-        targets = batch.rounds.next()
-        last = not batch.rounds.waiting
+    def _commit_stage(self, batch: IncomingBatch, commit: NextCommit) -> None:
+        targets = commit.stages.next()
+        last = not commit.stages.waiting
         wake = Wake.COMMITTED if last and batch.is_small else Wake.RESULT
-        self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency, batch.relied_on))
+        self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency, commit.relied_on))
 
     def committed(self, event: Committed, now: int) -> None:
-        """The disk has committed a stage: adopt its entries, scan again what a user changed, and tell the origin."""
-        shared = self.ctx.trees[event.tree]
-        self._adopt(shared, event.applied, now, is_own=event.key == (self.ctx.cluster.session, 0))
-        batch = self._batches.get(event.key)
+        """The disk has committed a stage: adopt its entries, scan again what a user changed, and go on."""
+        shared, commit = self.ctx.trees[event.tree], self.running.get(event.key)
+        adopt(self.ctx, shared, event.applied, now, is_own=event.key == (self.ctx.cluster.session, 0))
         if event.applied:  # the origin has these entries, of the other peers that is not known
-            shared.peers_in_sync &= set() if batch is None else {batch.peer}
-        if batch is not None and batch.rounds is not None:
-            shared.offer(filter(batch.rounds.gave_way.__contains__, PackedEntries.of(event.applied).paths), now)
-            if batch.maybe_missed:
-                shared.unsent.pointers.relay(event.applied)
-            if batch.rounds.conflict_copies:
-                copies = shared.unsent.pointers.copies
-                copies.update(*batch.rounds.conflict_copies.values())
-                copies.intersection_update(shared.tree.conflicts)
+            shared.peers_in_sync &= set() if commit is None or commit.late else {self._batches[event.key].peer}
+        if commit is not None:
+            self._pass_on(self._batches[event.key], commit, event, now)
         if event.changed:
-            doing = batch.rounds.doing if batch is not None and batch.rounds is not None else ()
-            above = directories_above(event.changed if doing else ()).difference(one.entry.path for one in doing)
+            doing = commit.stages.doing if commit is not None else ()
+            above = directories_above(event.changed if doing else ()).difference(target.entry.path for target in doing)
             unlisted = kept_directories(doing).union(above).intersection(event.changed)
             self.ctx.emit(Rescan(event.tree, event.changed, unlisted=unlisted))
-        if batch is not None and batch.rounds is not None:
-            self._stage_done(batch, batch.rounds, event, now)
+        if commit is not None:
+            self._stage_done(self._batches[event.key], commit, event, now)
         self._next_commit(shared, now)
 
-    def _stage_done(self, batch: IncomingBatch, rounds: CommitStages, event: Committed, now: int) -> None:
-        """Begin the next stage of a commit, or end the batch after the last one."""
-        rounds.done(event)
-        if event.changed:
-            left_out = set(event.changed).difference(event.failed)
-            targets = [target for target in rounds.doing if target.entry.path in left_out] + rounds.take_stranded()
-            files = {target.entry.path for target in targets if target.entry.kind in FILES and sets_only_rights(target)}
-            lacking = (target.entry for target in targets if target.entry.path not in files)
-            batch.shared.caught_up.skip((entry.path for entry in lacking if not entry.deleted), now)
-            # So that the origin's flush waits.
-            batch.put_off.update((target.entry.path, CATCHING_UP) for target in targets)
-        if rounds.waiting:
-            self._commit_round(batch)
+    def _pass_on(self, batch: IncomingBatch, commit: NextCommit, event: Committed, now: int) -> None:
+        """Queue for sending what a stage has put in place, and other nodes may lack."""
+        shared, stages = batch.shared, commit.stages
+        shared.offer(filter(stages.gave_way.__contains__, PackedEntries.of(event.applied).paths), now)
+        if batch.maybe_missed or commit.late:  # a peer may have compared with this node while they waited
+            shared.unsent.pointers.relay(event.applied)
+        if stages.conflict_copies:
+            copies = shared.unsent.pointers.copies
+            copies.update(*stages.conflict_copies.values())
+            copies.intersection_update(shared.tree.conflicts)
+
+    def _stage_done(self, batch: IncomingBatch, commit: NextCommit, event: Committed, now: int) -> None:
+        """Begin the next stage of a commit, or end it after the last one."""
+        commit.stages.done(event)
+        if commit.stages.waiting:
+            self._commit_stage(batch, commit)
             return
-        self._remove(batch, CommitState.COMMITTED)
-        if rounds.failed:
+        if commit.stages.failed:
             self.ctx.emit(Discard(event.tree, event.key))  # a disk that refused all of it still has it staged
-        self._report(batch, rounds, now)
+        origin = self.ctx.name if batch.peer == self.ctx.cluster.id else self.ctx.name_of(batch.peer)
+        applied = commit.stages.applied
+        self.ctx.notify("batch_committed", "debug", tree=event.tree, origin=origin, batch=batch.number, entries=applied)
+        self._end(batch, commit, now)
 
     def adopted(self, event: Adopted, now: int) -> None:
         """Adopt entries that a scan found in place, though their commit had failed as a whole (decision 82)."""
         shared = self.ctx.trees[event.tree]
         shared.peers_in_sync.clear()
-        self._adopt(shared, event.applied, now)
+        adopt(self.ctx, shared, event.applied, now)
 
-    def _adopt(self, shared: SharedTree, applied: Iterable[Entry], now: int, is_own: bool = False) -> None:
-        """Adopt what the disk has put in place, except for paths that a scan has changed since the plan was made.
-
-        The scan's version rests on what the scan saw, not on the commit (decision 28). It is written to the index
-        again, so that index and tree have the same version. So is an adopted entry that replaces one without a version:
-        a restore may have written that to the index after the commit. A restore's own commit follows that write.
-        """
-        taken, since = list[tuple[Entry, Entry | None]](), list[Entry]()
-        applied = PackedEntries.of(applied).unpacking_at(shared.local_only.known)
-        if True in applied.deleted:
-            pairs, is_ours = zip(applied.items, applied.deleted, strict=True), cache(shared.write_counter.is_own)
-            mask = [deleted and isinstance(item, bytes) and is_ours(packed_dot(item)[0]) for item, deleted in pairs]
-            applied = applied.unpacking(mask)
-        compared = compare_with(shared.tree, applied).unpacking_all_but(Relation.NEW, *SUPERSEDING)
-        for entry in compared.entries.exceptions:
-            mine = shared.tree.get(entry.path)
-            if mine is None or mine.version.compare(entry.version) in (Order.BEFORE, Order.EQUAL):
-                taken.append((entry, mine))
-                if mine is not None and entry.is_pointer and mine.dot != entry.dot:
-                    shared.unsent.cancel_relay(entry.path)
+    def _end(self, batch: IncomingBatch, commit: NextCommit, now: int) -> None:
+        """Take what a commit has applied out of the pending set, give the rest its reasons, and tell the origin."""
+        shared, failed = batch.shared, commit.stages.failed | batch.failed
+        outcomes = commit.stages.lacking | dict.fromkeys(batch.failed, Outcome.FAILED)
+        split = _split_off(shared, commit, outcomes)
+        unapplied = dict[Record, Outcome]()
+        for record in (*commit.records, *split):
+            if record.path in outcomes and _is_lacking(shared, record) and record in shared.pending:
+                unapplied[record] = outcomes[record.path]
             else:
-                if (merged := with_applied_rights(mine, entry)) is not None:
-                    taken.append((merged, mine))
-                since.append(merged or mine)
-        if shared.found:  # such a result would undo the rights
-            reset = {entry.path for entry, mine in taken if mine is not None and is_changed_in_place(mine, entry)}
-            if stale := shared.found.discard(reset):
-                self.ctx.emit(Rescan(shared.name, stale))
-        writers = set(filter(shared.write_counter.is_own, {entry.dot[0] for entry, _ in taken}))
-        own = [entry.path for entry, mine in taken if entry.dot[0] in writers and _is_own_deletion(entry, mine)]
-        author = shared.author(self.ctx.name)
-        if again := tuple(entry for entry, mine in taken if mine is not None and not (mine.version.dots or is_own)):
-            self.ctx.emit(Persist(shared.name, again, shared.counter, silent=True))
-        if made := tuple(shared.delete_too(path, author) for path in shared.adopt(taken, now, compared.packed())):
-            self.ctx.emit(Persist(shared.name, made, shared.counter, silent=True))
-        shared.offer(own, now)
-        if since:
-            self.ctx.emit(Persist(shared.name, tuple(since), shared.counter))
-            kept = kept_directories(Target(entry, entry) for entry in since)
-            self.ctx.emit(Rescan(shared.name, tuple(entry.path for entry in since), unlisted=kept))
-
-    def _report(self, batch: IncomingBatch, rounds: CommitStages, now: int) -> None:
-        failed = {**rounds.failed, **batch.failed}
-        self._note_failures(batch, failed, now)
-        self.ctx.notify(
-            "batch_committed",
-            "debug",
-            tree=batch.shared.name,
-            origin=self.ctx.name_of(batch.peer),
-            batch=batch.number,
-            entries=rounds.applied,
-        )
-        self._done(batch, Stage.COMMITTED, failed)
+                shared.pending.remove(record)
+        note_outcomes(self.ctx, shared, unapplied, failed)
+        # Their origins count them as refused until a batch with them is committed.
+        request(self.ctx, shared, [record for record in commit.late if not _is_lacking(shared, record)])
+        self._remove(batch, CommitState.COMMITTED)
+        if failed:
+            self._note_failures(batch, failed, now)
+        waits = ((record, record.wait) for record in (*commit.received, *split))
+        waiting = [(record.path, wait) for record, wait in waits if wait is not None and _is_lacking(shared, record)]
+        self._reply(batch, Stage.COMMITTED, _for_origin(waiting) | failed)
 
     def _note_failures(self, batch: IncomingBatch, failed: dict[TreePath, str], now: int) -> None:
-        by_path = {entry.path: entry for entry in batch.relevant} if failed else {}
-        for path, reason in failed.items():
-            # Another batch may have brought this version or a newer one meanwhile. Then the path did not fail.
-            if (entry := by_path.get(path)) is not None and is_news(batch.shared.tree.get(path), entry):
-                batch.shared.path_failures.cannot_place(entry, reason, digest_in_pieces(entry), now)
-        if failed and batch.was_paused:
-            batch.shared.path_failures.retry_now(now)
+        if batch.was_paused:
+            batch.shared.pending.retry_failed(now)
             batch.shared.caught_up.missed(now)
-        if failed:
-            path, reason = next(iter(failed.items()))
-            self.ctx.notify(
-                "entries_failed",
-                "warning",
-                tree=batch.shared.name,
-                count=len(failed),
-                path=display_path(path),
-                reason=reason,
-            )
+        path, reason = next(iter(failed.items()))
+        tree = batch.shared.name
+        self.ctx.notify(
+            "entries_failed", "warning", tree=tree, count=len(failed), path=display_path(path), reason=reason
+        )
 
-    def _done(self, batch: IncomingBatch, stage: Stage, failed: dict[TreePath, str]) -> None:
-        failed = {**batch.put_off, **failed}
+    def _report_staged(self, batch: IncomingBatch) -> None:
+        waiting = [(path, wait) for path, (_, wait) in batch.unstaged.items()]
+        self._reply(batch, Stage.STAGED, _for_origin(waiting) | batch.failed)
+
+    def _reply(self, batch: IncomingBatch, stage: Stage, unapplied: dict[TreePath, str]) -> None:
         peer = self.ctx.cluster.peers.get(batch.peer)
         if peer is not None and peer.session == batch.key[0]:
-            for number, paths in batch.group.items() or [(batch.number, frozenset(failed))]:
-                errors = tuple((bytes(path), why[:200]) for path, why in failed.items() if path in paths)
-                reply = Done(number, stage, errors[:_FAILED_TOLD])
+            for number, paths in batch.group.items() or [(batch.number, frozenset(unapplied))]:
+                errors = tuple((bytes(path), why[:200]) for path, why in unapplied.items() if path in paths)
+                reply = Done(number, stage, errors[:_MAX_REPORTED])
                 self.ctx.cluster.send(Kind.DONE, reply.pack(), self.ctx.now, batch.peer)
 
     def drop(self, batch: IncomingBatch) -> None:
@@ -308,7 +302,13 @@ class BatchCommits:
         if batch.committing or self._batches.get(batch.key) is not batch:
             return
         self._staging.discard(batch)
-        if batch.relevant or batch.standing or batch.passed_over or batch.content is ContentState.LISTING:
+        if (
+            batch.relevant
+            or batch.standing
+            or batch.unstaged
+            or batch.passed_over
+            or batch.content is ContentState.LISTING
+        ):
             batch.shared.caught_up.missed(self.ctx.now)
         self._remove(batch, CommitState.DROPPED)
         self.ctx.emit(Discard(batch.shared.name, batch.key))
@@ -325,15 +325,31 @@ class BatchCommits:
         """Forget a batch, which has come to this end."""
         batch.advance(end)
         self._batches.pop(batch.key, None)
+        self.running.pop(batch.key, None)
         self._unreported.pop(batch.key, None)
         self._receive_budget.forget(batch.key)
         self.commit_queue.remove(batch.shared.name, batch.key, self.ctx.now)
 
 
-def _is_own_deletion(entry: Entry, mine: Entry | None) -> bool:
-    """Whether this write of this node is a deletion that only the disk knew so far, so that no other node has it.
+def _inputs(shared: SharedTree) -> tuple[int, ...]:
+    """Changes whenever the planner may come to another result for a tree's pending entries."""
+    caught_up, is_held = shared.caught_up, shared.holds.deletions is not None or bool(shared.found)
+    return shared.pending.changes, shared.tree.changes, caught_up.misses, len(caught_up.deferred), is_held
 
-    That is so if a file had come back while its deletion was held. A user's other deletions are in the tree at once.
-    """
-    replica, counter = entry.dot
-    return (mine is None or mine.version.counter(replica) < counter) and as_written(entry).deleted
+
+def _is_lacking(shared: SharedTree, record: Record) -> bool:
+    return is_news(shared.tree.get(record.path), record.entry)
+
+
+def _split_off(shared: SharedTree, commit: NextCommit, unapplied: Container[TreePath]) -> list[Record]:
+    """Give those packed entries of a commit that are not in place records of their own."""
+    if commit.packed is None or not unapplied:
+        return []
+    entries, source = commit.packed
+    left = entries.select([path in unapplied for path in entries.paths])
+    return [shared.pending.add(entry, source, is_staged=True) for entry in left]
+
+
+def _for_origin(waiting: Iterable[tuple[TreePath, Wait]]) -> dict[TreePath, str]:
+    """The reasons as an origin gets them. Any other text than that of a catch-up would be logged there as a fault."""
+    return {path: wait.text if wait.error else Reason.CATCH_UP.value for path, wait in waiting}

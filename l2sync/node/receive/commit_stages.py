@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import cache
 
+from l2sync.base.commit_outcome import Outcome
 from l2sync.modtree import Kind, Target, TreePath, ancestors
 from l2sync.modtree.opened_directory import opens, relies_on, shows, takes_away
 from l2sync.modtree.order import must_follow
@@ -33,10 +34,10 @@ class CommitStages:
     """As in `MergePlan`. Other nodes are sent these paths once they are in place."""
     closing: Set[TreePath] = frozenset()
     """The directories that are closed in a stage before their new content."""
-    changed: set[TreePath] = field(default_factory=set)
+    lacking: dict[TreePath, Outcome] = field(default_factory=dict)
+    """The targets that are not in place, of those that were tried or left out so far."""
     failed: dict[TreePath, str] = field(default_factory=dict)
-    lacking: set[TreePath] = field(default_factory=set)
-    """Targets of earlier stages that are not in place."""
+    """The error at each of them that has one."""
     applied: int = 0
     doing: PackedTargets = field(default_factory=lambda: PackedTargets(()))
     files: PackedEntries = NO_ENTRIES
@@ -80,8 +81,8 @@ class CommitStages:
         doing = list[Target]()
         for target in self.waiting.pop(0):
             path = target.entry.path
-            if self.lacking and (missing := self.conflict_copies.get(path, frozenset()) & self.lacking):
-                self.lacking.add(path)
+            if self.lacking and (missing := self.conflict_copies.get(path, frozenset()) & self.lacking.keys()):
+                self.lacking[path] = Outcome.FAILED
                 reasons = (self.failed[copy] for copy in missing if copy in self.failed)
                 why = next(reasons, "something else is at its path")
                 self.failed[path] = f"its conflict copy cannot be made: {why}"
@@ -90,29 +91,23 @@ class CommitStages:
         self.doing = PackedTargets(doing, self.files, self.expected)
         return self.doing
 
-    def take_stranded(self) -> list[Target]:
-        """Remove the targets that must come again because a user has changed a directory that was to be closed.
-
-        Those are the ones below it, and the pointers and deletions, which would overtake them.
-        """
-        unclosed, stranded = self.changed.intersection(self.closing), list[Target]()
-        for stage in self.waiting if unclosed else ():
-            left = {one.entry.path for one in stage if must_follow(one.entry)} | unclosed
-            late = {
-                one.entry.path for one in stage if not left.isdisjoint((one.entry.path, *ancestors(one.entry.path)))
-            }
-            stranded += (one for one in stage if one.entry.path in late)
-            stage[:] = [one for one in stage if one.entry.path not in late]
-            self.lacking |= late
-        return stranded
-
     def done(self, event: Committed) -> None:
         """Record the result of a stage."""
         made = set(PackedEntries.of(event.applied).paths)
         self.applied += len(made)
-        self.lacking.update(set(self.doing.paths()) - made)
-        self.changed.update(event.changed)
+        self.lacking.update((path, event.outcome(path)) for path in self.doing.paths() if path not in made)
         self.failed.update(event.failed)
+        if unclosed := {path for path in self.closing if path in self.lacking}:
+            self._skip_below(unclosed)
+
+    def _skip_below(self, unclosed: Set[TreePath]) -> None:
+        """Leave out what is below directories that were to be closed, and the pointers and deletions that follow it."""
+        for stage in self.waiting:
+            tops = {target.entry.path for target in stage if must_follow(target.entry)} | unclosed
+            paths = (target.entry.path for target in stage)
+            skipped = [path for path in paths if not tops.isdisjoint((path, *ancestors(path)))]
+            self.lacking.update(dict.fromkeys(skipped, Outcome.SKIPPED))
+            stage[:] = [target for target in stage if target.entry.path not in self.lacking]
 
 
 def _opened_last(targets: list[Target]) -> set[TreePath]:
@@ -128,7 +123,7 @@ def _closed_first(targets: list[Target], opened_last: Set[TreePath]) -> set[Tree
     """The directories that other targets rely on, and that a commit closes only at its end, if at all.
 
     A commit narrows a mode at once. But owner, group and ACL change last, and if that fails, the old mode comes back.
-    One that is ``opened_last`` can't go first, so `OpeningGate` withholds its new content.
+    One that is ``opened_last`` can't go first, so the planner leaves its new content to the next commit.
     """
     directories = (one for one in targets if one.entry.kind is Kind.DIR and opens(one.entry, one.expected))
     early = (target for target in directories if target.entry.path not in opened_last and not _only_narrows(target))

@@ -1,36 +1,30 @@
-"""Chooses which entries of an incoming batch this node takes."""
+"""Chooses which entries of an incoming batch are new here, and of which of those the content is worth fetching."""
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
 from functools import partial
 
-from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, directories_above, looks_new
-from l2sync.modtree.merge import has_replaced, merge
-from l2sync.modtree.opened_directory import FILES, is_closed, opens
+from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, looks_new
+from l2sync.modtree.opened_directory import is_closed
+from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import compare_with
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
-from l2sync.node.base.probe import digest_in_pieces
-from l2sync.node.deletions.deletion_guard import as_peers_have_it
 from l2sync.node.safety.rollback import check_incoming
 from l2sync.node.tree.merge_plan import is_news
+from l2sync.node.tree.pending_set import Reason, Wait
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
-from .orphans import release_orphans
-from .partial_peers import without_relayed_openings, without_relayed_pointers
-from .pointer_filter import CATCHING_UP, without_early_pointers
-
-_SENDS_ONLY = 'changes of other hosts are not taken here: direction = "send"'
+from .local_facts import incomplete_peer
+from .partial_peers import relay_filter
 
 
-def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[TreePath], now: int) -> None:
-    """Set ``batch.relevant`` to the entries that say something new here, and ``batch.put_off`` to those tried later.
+def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
+    """Divide the entries that say something new here into ``batch.relevant``, ``standing`` and ``unstaged``.
 
     A tree that is paused, or not scanned yet, takes none. A comparison of trees brings them later.
-    ``withheld``: the paths that wait for an opening.
     """
     shared = batch.shared
     check_incoming(ctx, shared, batch.entries)
@@ -38,10 +32,10 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[Tree
     if batch.passed_over:
         shared.caught_up.missed(now)
         return
-    entries = batch.entries.unpacking_at(shared.path_failures.failing)
+    entries = batch.entries.unpacking_at(shared.pending.by_path)
     if exclude := shared.setup.exclude:
         entries = entries.select([not exclude(path) for path in entries.paths])
-    entries = _without_ignored(ctx, shared, entries, now)
+    entries = _without_ignored(ctx, shared, entries)
     if shared.stale_rejoin is not None or shared.receives_only:
         entries = entries.unpacking()
     entries = compare_with(shared.tree, entries).without_stale().entries
@@ -52,22 +46,66 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[Tree
     if shared.receives_only:
         batch.standing = tuple(entry for entry in news if _is_standing(shared, entry))
         news = news.without({entry.path for entry in batch.standing})
-    if shared.sends_only:
-        _decline(shared, news := news.unpacking(), now)
-    news = without_relayed_openings(ctx, batch, without_relayed_pointers(ctx, batch, news))
-    release_orphans(shared, news, withheld, now)
-    held = [entry.path for entry in news.exceptions if _held_back(shared, entry, now)]
-    batch.put_off |= {path: shared.path_failures.failing[path].reason for path in held}
-    news = news.without(batch.put_off)
     batch.has_pointers = any(entry.is_pointer for entry in news.exceptions)
-    batch.relevant = PackedEntries.of(without_early_pointers(ctx, batch, news))
+    batch.unstaged = _sure_to_wait(ctx, batch, news, now)
+    batch.relevant = news.without(batch.unstaged)
 
 
-def _without_ignored(ctx: Context, shared: SharedTree, entries: PackedEntries, now: int) -> PackedEntries:
+def _without_ignored(ctx: Context, shared: SharedTree, entries: PackedEntries) -> PackedEntries:
     taken = shared.ignored.without_ignored(entries, ctx.name)
-    if taken is not entries and shared.path_failures.failing:  # they may have failed before they were ignored
-        shared.path_failures.applied(set(entries.paths).difference(taken.paths), now)
+    if taken is not entries and shared.pending:  # they may have waited before they were ignored
+        for path in set(entries.paths).difference(taken.paths):
+            for record in shared.pending.at(path):
+                shared.pending.remove(record)
     return taken
+
+
+def _sure_to_wait(
+    ctx: Context, batch: IncomingBatch, news: PackedEntries, now: int
+) -> dict[TreePath, tuple[Entry, Wait]]:
+    """The entries that the planner is bound to make wait until they are sent again. Fetching them would be in vain."""
+    shared, found = batch.shared, dict[TreePath, tuple[Entry, Wait]]()
+    if shared.sends_only:
+        refusal = Wait(Reason.REFUSED, error=Reason.REFUSED.value)
+        found |= {entry.path: (entry, refusal) for entry in news if _would_change(shared, entry)}
+    if (is_relayed := relay_filter(ctx, shared, batch.key[0])) is not None:
+        found |= {entry.path: (entry, Wait(Reason.RELAYED)) for entry in filter(is_relayed, news.exceptions)}
+    found |= {entry.path: (entry, Wait(Reason.CATCH_UP)) for entry in _too_early(ctx, batch, news, now)}
+    for entry in news.exceptions if shared.pending else ():
+        record = shared.pending.find(entry)
+        if record is not None and record.wait is not None and record.error and not record.wait.is_due(now):
+            found[entry.path] = entry, record.wait
+    return found
+
+
+def _too_early(ctx: Context, batch: IncomingBatch, news: PackedEntries, now: int) -> list[Entry]:
+    """The pointers of a source that is incomplete, and what is in the directories that it renames.
+
+    The catch-up begins now, not at the batch's commit.
+    """
+    shared = batch.shared
+    if (peer := incomplete_peer(ctx, shared, *batch.key)) is None:
+        return []
+    if batch.has_pointers:
+        shared.caught_up.defer(peer, batch.number, now)
+    elif peer.session not in shared.caught_up.deferred:
+        return []
+    deferred = (record.entry for record in shared.pending if record.reason is Reason.CATCH_UP)
+    renamed = {entry.path for entry in (*news.exceptions, *deferred) if _is_new_renamed_directory(shared, entry)}
+    entries = news if renamed else news.exceptions
+    return [entry for entry in entries if entry.is_pointer or not renamed.isdisjoint(ancestors(entry.path))]
+
+
+def _is_new_renamed_directory(shared: SharedTree, entry: Entry) -> bool:
+    if entry.kind is not Kind.DIR or not must_follow(entry):
+        return False
+    return (mine := shared.tree.get(entry.path)) is None or mine.kind is not Kind.DIR
+
+
+def _would_change(shared: SharedTree, entry: Entry) -> bool:
+    """Whether an entry would change what a send-only tree has of its own."""
+    mine = shared.tree.get(entry.path)
+    return looks_new(mine, entry) and (mine is None or bool(mine.version.dots))
 
 
 def adopt_standing(ctx: Context, batch: IncomingBatch, now: int) -> None:
@@ -78,40 +116,6 @@ def adopt_standing(ctx: Context, batch: IncomingBatch, now: int) -> None:
         shared.peers_in_sync.clear()
         shared.adopt(adopted, now)
         ctx.emit(Persist(shared.name, tuple(entry for entry, _ in adopted), shared.counter))
-    if changed := [entry.path for entry in batch.standing if is_news(shared.tree.get(entry.path), entry)]:
-        batch.put_off.update(dict.fromkeys(changed, CATCHING_UP))
-        shared.caught_up.skip(changed, now)
-
-
-def without_held_paths(batch: IncomingBatch, entries: Sequence[Entry]) -> Sequence[Entry]:
-    """Put off the entries to which a held change must not give way.
-
-    To merge an entry, the held change gets a version. If that opens a directory, it shows the files whose deletions are
-    held. A file in a closed directory's place does so, too: it lingers as a directory with its own permissions. Only
-    an entry that keeps somebody out goes on. And other rights of a deleted file are no edit. A file that waits for
-    its directory's closing must neither reach other nodes before that, nor come under the directory's other rights.
-    """
-    shared, known, get = batch.shared, batch.shared.local_only.known, batch.shared.tree.get
-    if shared.holds.deletions is None:
-        return entries
-    files = {path: as_peers_have_it(get(path)) for path in shared.local_only.files()}
-    displaced = {path for path, old in files.items() if old is not None and is_closed(old)}
-    private = {path for path in files if shared.local_only.needs_held_directory(shared.tree, path)}
-    holding = directories_above(private)
-    held = ((known[one.path].seen, one) for one in entries if one.path in holding and one.path in known)
-    private |= {theirs.path for mine, theirs in held if opens(mine, theirs) or opens(mine, get(theirs.path))}
-    for entry in entries:
-        if (standing := known.get(entry.path)) and (old := as_peers_have_it(get(entry.path))):
-            is_opened = (opens(old, standing.seen) or entry.path in displaced) and not opens(entry, old)
-            latest = merge(old, entry).winner if has_replaced(old, entry) else entry
-            is_same_write = entry.kind in FILES and latest.dot == old.dot and not old.same_state(latest)
-            if is_opened or (is_same_write and standing.kind is Kind.TOMBSTONE):
-                batch.put_off[entry.path] = CATCHING_UP
-        replaces = entry.path in private or (entry.kind is not Kind.DIR and entry.path in holding)
-        above = () if entry.deleted else ancestors(entry.path)
-        if replaces or any(one in private or one in displaced for one in above):
-            batch.put_off[entry.path] = CATCHING_UP
-    return [entry for entry in entries if entry.path not in batch.put_off]
 
 
 def _is_standing(shared: SharedTree, entry: Entry) -> bool:
@@ -119,22 +123,8 @@ def _is_standing(shared: SharedTree, entry: Entry) -> bool:
     return shared.local_only.equals(entry) and (mine is None or mine.version.compare(entry.version) is Order.BEFORE)
 
 
-def _decline(shared: SharedTree, news: Sequence[Entry], now: int) -> None:
-    """Refuse entries that would change a send-only tree: each counts as a failure of its path."""
-    for entry in news:
-        mine = shared.tree.get(entry.path)
-        if not looks_new(mine, entry) or (mine is not None and not mine.version.dots) or _held_back(shared, entry, now):
-            continue
-        shared.path_failures.cannot_apply(entry.path, _SENDS_ONLY, digest_in_pieces(entry), now, entry.deleted)
-
-
 def _news(shared: SharedTree, entry: Entry) -> bool:
     mine = shared.tree.get(entry.path)
     if shared.stale_rejoin is not None:
         shared.stale_rejoin.hear(mine, entry, shared.replica)
     return is_news(mine, entry) and (shared.stale_rejoin is None or not shared.stale_rejoin.beats(mine, entry))
-
-
-def _held_back(shared: SharedTree, entry: Entry, now: int) -> bool:
-    failures = shared.path_failures
-    return entry.path in failures.failing and failures.held_back(entry.path, digest_in_pieces(entry), now)

@@ -6,7 +6,8 @@ is only given up where the commit can check that the new one is in place.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -14,7 +15,7 @@ from l2sync.modtree import Entry, Kind, TreePath, ancestors, as_written, merge, 
 from l2sync.modtree.access import Access, lets_in_more
 from l2sync.modtree.acl import READ, SEARCH, WRITE
 from l2sync.modtree.generations import writes
-from l2sync.modtree.opened_directory import is_closed
+from l2sync.modtree.opened_directory import as_directory, is_closed
 from l2sync.modtree.order import MAX_RENAMED
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.paths import is_too_long
@@ -23,35 +24,32 @@ from l2sync.modtree.rights_version import as_confined
 from l2sync.node.tree.merge_plan import MergePlan
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import as_directory
-from .incoming_batch import IncomingBatch
-from .pointer_filter import CATCHING_UP
+
+class Followed(NamedTuple):
+    """The entries of a commit with those that its redirects lead to, and the new name of each path that moves."""
+
+    entries: PackedEntries
+    new_names: Mapping[TreePath, TreePath]
+    unfinished: Set[TreePath] = frozenset()
+    """The redirects, if more than `MAX_RENAMED` entries follow them. They are left out: the rest moves later."""
 
 
-def with_followed_renames(
-    batch: IncomingBatch, entries: PackedEntries
-) -> tuple[PackedEntries, Mapping[TreePath, TreePath]]:
-    """The entries of a commit with those that its redirects lead to, and the new name of each path that moves.
-
-    If those are more than `MAX_RENAMED`, the redirects are added to ``batch.put_off``: the rest moves when they come
-    again.
-    """
-    tree = batch.shared.tree
+def with_followed_renames(shared: SharedTree, entries: PackedEntries) -> Followed:
+    """Add to the entries of a commit what follows its redirects."""
+    tree = shared.tree
     redirects = {
         entry.path: redirect
         for entry in entries.exceptions
         if entry.xattrs and (redirect := redirect_of(entry)) and not _is_overridden(entry, tree.get(entry.path))
     }
     if not (tops := tree.with_children(redirects)):
-        return entries, {}
-    mover = _Mover(batch.shared, {entry.path: entry for entry in entries}, redirects)
+        return Followed(entries, {})
+    mover = _Mover(shared, {entry.path: entry for entry in entries}, redirects)
     for path in sorted({path for top in tops for path in tree.paths(top)}):
         if len(mover.derived) >= MAX_RENAMED:
-            batch.put_off.update(dict.fromkeys(redirects, CATCHING_UP))
-            entries = entries.without(redirects)
-            break
+            return Followed(entries.without(redirects).unpacking() + mover.derived, mover.new_names, set(redirects))
         mover.move(path)
-    return entries.unpacking() + mover.derived, mover.new_names
+    return Followed(entries.unpacking() + mover.derived, mover.new_names)
 
 
 def keep_old_names(plan: MergePlan, new_names: Mapping[TreePath, TreePath]) -> None:

@@ -38,7 +38,7 @@ def group_of(first: IncomingBatch, ready: Sequence[IncomingBatch]) -> list[Incom
 
 def _has_only_files(batch: IncomingBatch) -> bool:
     """Whether a batch has only ordinary files, whose order doesn't matter, and none of them is left out."""
-    if batch.failed or batch.put_off or batch.standing or batch.has_pointers or batch.was_paused:
+    if batch.failed or batch.unstaged or batch.standing or batch.has_pointers or batch.was_paused:
         return False
     are_files = all(entry.kind is Kind.FILE and not entry.link_group for entry in batch.relevant.exceptions)
     return are_files and True not in batch.relevant.deleted

@@ -23,10 +23,10 @@ from l2sync.modtree import (
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.native import Buffer
 from l2sync.node.api import BatchKey
+from l2sync.node.tree.pending_set import Wait
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.transfer import BatchReceiver, ChunkTable, FeedbackSchedule, chunk_table
 
-from .commit_stages import CommitStages
 from .incoming_state import COMMIT, COMPLETE, CONTENT, NAMED_MISSING, CommitState, ContentState
 
 _MOST_EARLY = 1024
@@ -63,7 +63,6 @@ class IncomingBatch:
     """The new entries that equal a local change of a receive-only tree. They need no content, and are not relevant."""
     closed: tuple[Entry, ...] = ()
     """The closed directories among ``entries``."""
-    relied_on: frozenset[TreePath] | None = None
     table: ChunkTable | None = None
     batch_receiver: BatchReceiver | None = None
     early: list[SymbolSpan] = field(default_factory=list)
@@ -72,10 +71,10 @@ class IncomingBatch:
     storing: int = 0
     """The number of `Store` requests that the disk has not answered."""
     failed: dict[TreePath, str] = field(default_factory=dict)
-    put_off: dict[TreePath, str] = field(default_factory=dict)
-    """Entries that are not tried yet, as after a failure a short while ago, with the reason. The origin is told."""
+    unstaged: dict[TreePath, tuple[Entry, Wait]] = field(default_factory=dict)
+    """The new entries that are sure to wait, each with the reason. They are not relevant: no content is fetched."""
     has_pointers: bool = False
-    """Whether any of the relevant entries is a pointer."""
+    """Whether any of the new entries is a pointer."""
     was_paused: bool = False
     """Whether a pause may have caused its failures. They get no retry delay, in which pointers would overtake them."""
     follows: frozenset[BatchKey] = frozenset()
@@ -105,7 +104,6 @@ class IncomingBatch:
     """When (ns) the disk is asked at the latest. A small batch is usually complete before."""
     alive_at: int = 0
     """When (ns) to tell the origin that the disk is still staging the batch."""
-    rounds: CommitStages | None = None
     ask_at: int = 0
     backoff_ns: int = 0
     """Extra delay (ns) before this node asks for missing chunks, so that another receiver may ask first."""

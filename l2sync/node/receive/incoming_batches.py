@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from l2sync.base.deadlines import earliest
 from l2sync.base.wakeups import Wake
 from l2sync.cluster import Event, PeerOffline, Released
-from l2sync.cluster.lock.lock_table import is_waiting
 from l2sync.frames import Done, Entries, Kind, Stage, SymbolSpan
 from l2sync.native import Buffer
 from l2sync.node.api import Adopted, BatchKey, Committed, DiskEvent, Prepared, Stored, TreePaused
@@ -128,8 +127,8 @@ class IncomingBatches(Component):
             batch.tabulate(self.loss_reports.cadence(batch))
             batch.failed.update(dict.fromkeys(batch.baseless, _NO_BASE))
             return self.commits.complete(batch, now)
-        choose_relevant(self.ctx, batch, self.commits.opening_gate.withheld(batch.shared), now)
-        self.commits.opening_gate.listed(batch, now)
+        choose_relevant(self.ctx, batch, now)
+        self.commits.opening_checks.listed(batch.shared, batch.key, batch.entries, batch.relevant, now)
         batch.tabulate(self.loss_reports.cadence(batch), self.ctx.settings.small_bytes)
         if batch.relevant:
             batch.prepare_at = now + Wake.LATE_CHUNK.delay
@@ -196,37 +195,12 @@ class IncomingBatches(Component):
             if not commit or batch.content is ContentState.LISTING:
                 self.commits.drop(batch)
                 continue
-            batch.follows = frozenset(other.key for other in self._predecessors(batch))
+            batch.follows = frozenset(other.key for other in self.commits.commit_queue.predecessors(batch))
             batch.advance(CommitState.RELEASED)
             if not batch.relevant and (batch.passed_over or batch.shared.paused is not None):
                 self.commits.drop(batch)  # without a word: the origin would take this node for one that has it all
             else:
                 self.commits.queue(batch, now)
-
-    def _predecessors(self, batch: IncomingBatch) -> list[IncomingBatch]:
-        """The batches that one which is released now must not overtake.
-
-        Deletions follow pointers, since they may remove a link's former target. A change of a renamed directory follows
-        the rename, or the directory would appear without its content. To rule out a cycle, neither does if a pointer
-        follows it.
-        """
-        others = [other for other in self.batches.values() if other.shared is batch.shared and other.relevant]
-        if batch.has_pointers and batch.relevant:
-            return [other for other in others if self._precedes(other, batch)]
-        pointers = [other for other in others if other.released and other.has_pointers]
-        if not pointers or any(batch.key in other.follows for other in others):
-            return []
-        return pointers if True in batch.relevant.deleted else list(filter(batch.needs_rename_in, pointers))
-
-    def _precedes(self, other: IncomingBatch, batch: IncomingBatch) -> bool:
-        """Whether the origin of a batch that is released now may have committed another one.
-
-        A third node's release can arrive later here than there. If that batch has pointers, it may follow this one.
-        """
-        if other.released or other.key[0] == batch.key[0] or other.has_pointers:
-            return other.released
-        lock = self.ctx.cluster.locks.get(*other.key)
-        return other.staged and lock is not None and not is_waiting(self.ctx.cluster.locks, lock)
 
     def gone(self, key: BatchKey, paths: set[bytes], now: int) -> None:
         """The origin no longer has the content of these paths (none: of any). A later batch brings newer versions."""
@@ -269,7 +243,7 @@ class IncomingBatches(Component):
                 for batch in self.batches.values():
                     batch.was_paused |= batch.shared is shared
             case SpaceFreed():
-                shared.path_failures.retry_now(now)
+                shared.pending.retry_failed(now)
 
     def prepared(self, event: Prepared, now: int) -> None:
         """The disk has named the missing chunks: ask the origin for them once."""
@@ -284,7 +258,7 @@ class IncomingBatches(Component):
             self.loss_reports.begin(batch, now)
 
     def settle(self, now: int) -> None:
-        """Go on with the commits of trees that are no longer paused."""
+        """Begin the commits that have become possible."""
         self.commits.settle(now)
 
     def forget(self, shared: SharedTree, now: int) -> None:
@@ -295,6 +269,7 @@ class IncomingBatches(Component):
 
     def handle_timer(self, now: int) -> None:
         """Send the reports that are due, and drop batches that have made no progress for too long."""
+        self.commits.handle_timer(now)
         for session in self.receive_budget.beyond(self.batches.values(), self.ctx.settings.most_held):
             self.ctx.cluster.report_violation(session, "data without end")
             self.evict(session)
@@ -322,9 +297,9 @@ class IncomingBatches(Component):
 
     def next_deadline(self) -> int | None:
         """When the next report or request is due (ns); None if none is."""
-        due: int | None = None
-        if not self.batches or self.staging.behind:
-            return None
+        due = self.commits.next_deadline()
+        if self.staging.behind:
+            return due
         for batch in self.batches.values():
             if batch.batch_receiver is not None and not batch.staged:
                 report = batch.batch_receiver.next_deadline()

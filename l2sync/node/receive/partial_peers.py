@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable
 
-from l2sync.cluster import Peer
-from l2sync.modtree import Kind, TreePath, child_path, covers
-from l2sync.modtree.opened_directory import opens
+from l2sync.modtree import Entry, Kind, TreePath
+from l2sync.modtree.opened_directory import as_directory, opens
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.tree.shared_tree import SharedTree
-
-from .closed_ancestors import as_directory
-from .incoming_batch import IncomingBatch
-from .pointer_filter import CATCHING_UP
 
 
 def blind_replacements(ctx: Context, shared: SharedTree, entries: PackedEntries) -> frozenset[TreePath]:
@@ -24,47 +19,32 @@ def blind_replacements(ctx: Context, shared: SharedTree, entries: PackedEntries)
     if not authors:
         return frozenset()
     listed = entries.unpacking_at(set(shared.tree.with_children(entries.paths))).exceptions
-    files = (one for one in listed if one.kind not in (Kind.DIR, Kind.TOMBSTONE) and one.host in authors)
-    return frozenset(file.path for file in files if any(hidden_from(shared, authors[file.host], file.path)))
+    files = (entry for entry in listed if entry.kind not in (Kind.DIR, Kind.TOMBSTONE) and entry.host in authors)
+    return frozenset(file.path for file in files if any(shared.parts.hidden_from(authors[file.host], file.path)))
 
 
-def without_relayed_pointers(ctx: Context, batch: IncomingBatch, entries: PackedEntries) -> PackedEntries:
-    """Leave the pointers and deletions that a partial origin relays to their author, if that is online (decision 121).
+def relay_filter(ctx: Context, shared: SharedTree, session: int) -> Callable[[Entry], bool] | None:
+    """A test for the entries from a partial host that are left to their writer. None: the session is no such host.
 
-    They may follow changes that the origin excludes. What is left out is added to ``batch.put_off``.
+    A pointer or deletion may follow changes that the host excludes, and an opening removals there (decision 121).
+    Their writer has those, and sends them if it is online.
     """
-    shared, origin = batch.shared, ctx.cluster.cluster_state.sessions.get(batch.key[0])
-    if origin is None or shared.parts.is_covered_by(origin):
-        return entries
-    authors = _whole_writers(ctx, shared)
-    for entry in entries.unpacking_at(set(entries.deleted_paths())).exceptions if authors else ():
-        # A directory stays, since the batch's files may rely on its permissions.
-        if must_follow(entry) and entry.kind is not Kind.DIR and lineage(entry.dot[0]) in authors:
-            mine = shared.tree.get(entry.path)
-            if mine is None or mine.dot != entry.dot:  # else only the vector is new, which the author may never get
-                batch.put_off[entry.path] = CATCHING_UP
-    return entries.without(batch.put_off)
+    origin = ctx.cluster.cluster_state.sessions.get(session)
+    if origin is None or shared.parts.is_covered_by(origin) or not (writers := _whole_writers(ctx, shared)):
+        return None
 
-
-def without_relayed_openings(ctx: Context, batch: IncomingBatch, entries: PackedEntries) -> PackedEntries:
-    """Leave an opening to its writer, if that is online, and the batch's origin excludes some of the content.
-
-    The writer may have removed some of that first. What is left out is added to ``batch.put_off``.
-    """
-    shared, origin = batch.shared, ctx.cluster.cluster_state.sessions.get(batch.key[0])
-    if origin is None or shared.parts.is_covered_by(origin):
-        return entries
-    writers = _whole_writers(ctx, shared)
-    for entry in entries.exceptions:
-        mine = shared.tree.get(entry.path) if entry.kind in (Kind.DIR, Kind.TOMBSTONE) else None
-        if mine is None or not opens(mine, as_directory(entry)) or not any(hidden_from(shared, origin, entry.path)):
-            continue
+    def is_left_to_writer(entry: Entry) -> bool:
+        mine = shared.tree.get(entry.path)
+        # A renamed directory stays, since the batch's files may rely on its permissions.
+        is_ordered = must_follow(entry) and entry.kind is not Kind.DIR and lineage(entry.dot[0]) in writers
+        if is_ordered and (mine is None or mine.dot != entry.dot):  # else only the vector is new
+            return True
+        if mine is None or not opens(mine, as_directory(entry)):
+            return False
         later = {lineage(replica) for replica, count in entry.version.dots if count > mine.version.counter(replica)}
-        if later & writers:
-            is_closing = opens(as_directory(entry), mine)  # then its new content relies on it
-            waiting = (path for path in entries.paths if covers(entry.path, path)) if is_closing else (entry.path,)
-            batch.put_off.update(dict.fromkeys(waiting, CATCHING_UP))
-    return entries.without(batch.put_off)
+        return bool(later & writers) and any(shared.parts.hidden_from(origin, entry.path))
+
+    return is_left_to_writer
 
 
 def _whole_writers(ctx: Context, shared: SharedTree) -> set[int]:
@@ -76,15 +56,3 @@ def _whole_writers(ctx: Context, shared: SharedTree) -> set[int]:
         and readiness(state) in (TreeReadiness.READY, TreeReadiness.SCANNING)
         and not state.state & TreeFlag.RECEIVES
     }
-
-
-def hidden_from(shared: SharedTree, peer: Peer, directory: TreePath) -> Iterator[TreePath]:
-    """The topmost paths below a directory that exist here, and that a peer excludes."""
-    exclude = shared.parts.excluded_by(peer)
-    waiting = [directory] if exclude else []
-    while waiting:
-        names = list(shared.tree.undeleted_children(place := waiting.pop()))
-        children = [child_path(place, child) for child in names]
-        hidden = list(filter(exclude, children)) if exclude.among(place, names) else []
-        yield from hidden
-        waiting += shared.tree.with_children(set(children).difference(hidden))

@@ -112,7 +112,7 @@ class TombstoneGc(Component):
         if shared.paused is not None or not shared.scanned or shared.stale_rejoin is not None or shared.joining:
             return False
         ready = any(readiness(state) == TreeReadiness.READY for _, state in self.ctx.sharing(shared))
-        return ready and not any(failure.deletion for failure in shared.path_failures.failing.values())
+        return ready and not any(record.error and record.entry.deleted for record in shared.pending)
 
     def in_step(self, shared: SharedTree) -> None:
         """The tree is the same on every other node that is ready: a stale rejoin ends, and the time is recorded."""

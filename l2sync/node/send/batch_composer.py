@@ -22,7 +22,7 @@ from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
-from l2sync.node.receive.closed_ancestors import closed_ancestors
+from l2sync.node.rights.closed_ancestors import closed_ancestors
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.node.tree.unsent_changes import MAX_URGENT
 

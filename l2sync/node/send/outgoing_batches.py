@@ -27,9 +27,8 @@ from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
 from l2sync.node.base.frame_output import SendData
 from l2sync.node.receive.incoming_batch import FEW_ENTRIES, IncomingBatch
-from l2sync.node.receive.orphans import NO_DIRECTORY
-from l2sync.node.receive.pointer_filter import CATCHING_UP
 from l2sync.node.safety.rollback import note_reply, reissue, require_witness
+from l2sync.node.tree.pending_set import Reason
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import BatchSender, chunk_table
@@ -214,7 +213,11 @@ class OutgoingBatches(Component):
             entries = (entry for entry in batch.entries if entry.path not in batch.withdrawn)
             log.committed(self.ctx.cluster.peers[peer].session, entries)
         for path, reason in message.failed:
-            if reason in (CATCHING_UP, NO_DIRECTORY, known.get(TreePath(path))):
+            if reason in (
+                Reason.CATCH_UP.value,
+                Reason.DIRECTORY.value,
+                known.get(TreePath(path)),
+            ):  # those are no faults
                 continue
             self.ctx.notify(
                 "peer_failed",

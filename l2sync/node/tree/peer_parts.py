@@ -9,7 +9,7 @@ from l2sync.cluster import Peer
 from l2sync.cluster.base.peer import excludes_of
 from l2sync.frames import TreeState
 from l2sync.frames.partial_trees import projection_tag
-from l2sync.modtree import ModTree, TreePath
+from l2sync.modtree import ModTree, TreePath, child_path
 from l2sync.modtree.exclude_rules import MAX_BYTES, NOTHING, ExcludeRules
 from l2sync.modtree.projection import Projection
 
@@ -25,11 +25,11 @@ _DIGEST = 16
 class PeerParts:
     """Two nodes compare only the paths that neither excludes. So neither learns of an absence that it could misread.
 
-    ``own``: this node's rules. The tree, which ``ignored`` has, has no path that they exclude.
+    ``own``: this node's rules. The tree has no path that they exclude.
     """
 
-    def __init__(self, ignored: IgnoredPaths, tag: int, own: ExcludeRules) -> None:
-        self._ignored, self._tag, self._own = ignored, tag, own
+    def __init__(self, tree: ModTree, ignored: IgnoredPaths, tag: int, own: ExcludeRules) -> None:
+        self._tree, self._ignored, self._tag, self._own = tree, ignored, tag, own
         self._rules: dict[bytes, ExcludeRules] = {}
         self._projections: dict[bytes, Projection] = {}
 
@@ -44,6 +44,17 @@ class PeerParts:
             if len(self._rules) < MAX_PARTS:
                 self._rules[text] = rules
         return rules
+
+    def hidden_from(self, peer: Peer, directory: TreePath) -> Iterator[TreePath]:
+        """The topmost paths below a directory that exist here, and that a peer excludes."""
+        exclude = self.excluded_by(peer)
+        waiting = [directory] if exclude else []
+        while waiting:
+            names = list(self._tree.undeleted_children(place := waiting.pop()))
+            children = [child_path(place, child) for child in names]
+            hidden = list(filter(exclude, children)) if exclude.among(place, names) else []
+            yield from hidden
+            waiting += self._tree.with_children(set(children).difference(hidden))
 
     def has_room_for(self, peer: Peer) -> bool:
         """Whether a peer's rules are within `MAX_PARTS`. If not, the tree is not synced with it."""

@@ -53,6 +53,7 @@ from .ignored_paths import IgnoredPaths
 from .local_only import LocalOnly
 from .path_failures import PathFailures
 from .peer_parts import PeerParts
+from .pending_set import PendingSet
 from .replication_log import ReplicationLog
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import Draw, WriteCounter
@@ -94,6 +95,7 @@ class SharedTree:
     settings: NodeSettings
     draw: Draw
     unsent: UnsentChanges = field(init=False)
+    pending: PendingSet = field(default_factory=PendingSet)
     path_failures: PathFailures = field(init=False)
     deletion_guard: DeletionGuard = field(init=False)
     holds: Holds = field(init=False)
@@ -144,14 +146,14 @@ class SharedTree:
     def __post_init__(self) -> None:
         self.holds = Holds(self.setup.name, self.setup.kept)
         self.deletion_guard = DeletionGuard(self.setup.max_delete_percent, self.setup.spares, self.setup.brake_least)
-        self.path_failures = PathFailures(self.settings)
+        self.path_failures = PathFailures(self.settings, self.pending)
         self.tag = tree_tag(self.setup.name, self.setup.options)
         self.name_tag, self.note_tag = tree_tag(self.setup.name), note_tag(self.setup.name)
         self.write_counter = WriteCounter(self.setup.replica, self.setup.counter, self.draw, self.setup.last_final)
         self.unsent = UnsentChanges(UnsentWalk(self.counter))
         self.tree = self.setup.known
         self.ignored = IgnoredPaths(self.tree)
-        self.parts = PeerParts(self.ignored, self.tag, self.setup.exclude)
+        self.parts = PeerParts(self.tree, self.ignored, self.tag, self.setup.exclude)
         self.unknown = not self.tree.alive and not self.counter
         self.first_merge = FirstMerge.of(self.setup, self.unknown)
         if self.setup.join_record is not None:
@@ -521,7 +523,6 @@ class SharedTree:
             self.on_change(pairs, False)
         if self.replication_log is not None:
             self.replication_log.append(taken)
-        self.path_failures.applied(taken.paths, now)
         for entry, old in entries:
             self.tree.put(entry)
             if entry.path in self.local_only.known and (old is None or not old.same_state(entry)):
@@ -529,6 +530,7 @@ class SharedTree:
                 if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
                     twice.append(entry.path)
         put_packed(self.tree, files.entries.as_bytes())
+        self.pending.remove_superseded(self.tree, taken.paths)
         if taken:
             self.changed_at = now
             self.ignored.note_committed(taken.paths)

@@ -197,7 +197,7 @@ class Applier:
         self.outcomes.each((job for job in standing if not self._links.follows(job)), self.supply)
         if self._order.needed and self.outcomes.lacks_file:
             late = (job for job in jobs if job.entry.deleted or self._order.concerns(job.entry))
-            self.outcomes.each(late, self.outcomes.change)
+            self.outcomes.each(late, self.outcomes.skip)
             jobs = self.outcomes.in_order()
         self._batch.sync()
         return jobs
@@ -225,7 +225,7 @@ class Applier:
         if self._hidden.top_of and not self._written.sync_each():
             self._beneath.sync()  # else a power failure could leave a revealed directory half filled
         for job in ordered:
-            self.outcomes.each([job] if self.outcomes.lacks_file else (), self.outcomes.change)
+            self.outcomes.each([job] if self.outcomes.lacks_file else (), self.outcomes.skip)
             if job.entry.kind is Kind.DIR:
                 self.outcomes.each([job], self._reveal)
                 self._hidden.drop(job.path)

@@ -6,7 +6,7 @@ from l2sync.modtree import Kind, Target, TreePath, VersionVector, ancestors, dir
 from l2sync.modtree.packed_entries import PackedTargets
 
 from .directories import ONLY_IGNORED
-from .outcomes import CommitResult
+from .outcomes import CommitResult, outcomes_of
 
 
 def lingering_targets(targets: PackedTargets, result: CommitResult) -> list[Target]:
@@ -39,4 +39,7 @@ def amended(first: CommitResult, targets: list[Target], second: CommitResult) ->
     paths = {target.entry.path for target in targets}
     changed = [path for path in first.changed if path not in paths] + second.changed
     failed = {path: reason for path, reason in first.failed.items() if path not in paths} | second.failed
-    return CommitResult([*first.applied, *second.applied], changed, failed)
+    result = CommitResult([*first.applied, *second.applied], changed, failed)
+    outcomes_of(result).update((path, outcome) for path, outcome in outcomes_of(first).items() if path not in paths)
+    outcomes_of(result).update(outcomes_of(second))
+    return result

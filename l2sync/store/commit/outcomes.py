@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from l2sync.base.commit_outcome import Outcome
 from l2sync.base.in_use import IN_USE
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, parent
 from l2sync.modtree.redirects import has_followed, is_vacated
@@ -35,6 +36,12 @@ class CommitResult:
     applied: Sequence[Entry] = field(default_factory=list)
     changed: list[TreePath] = field(default_factory=list)
     failed: dict[TreePath, str] = field(default_factory=dict)
+    _outcomes: dict[TreePath, Outcome] = field(default_factory=dict, init=False, repr=False, compare=False)
+
+
+def outcomes_of(result: CommitResult) -> dict[TreePath, Outcome]:
+    """Why each target of a commit is not in place. This is no member, since those are part of the public API."""
+    return result._outcomes  # noqa: SLF001
 
 
 class Blocked(NamedTuple):
@@ -136,6 +143,7 @@ class Outcomes:
         """End a job because a user has changed its path, or a directory that it ``is_below``. It will be scanned."""
         self.result.changed.append(job.path)
         self._changed.add(job.path)
+        outcomes_of(self.result)[job.path] = Outcome.CHANGED
         if has_followed(job.entry):
             self._unmoved.add(likeness(job.entry))
         elif (is_below or not (job.before or job.status)) and job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE):
@@ -149,7 +157,13 @@ class Outcomes:
         A file that follows a rename has no other source. If it is busy, it must not hold up that rename for ever.
         """
         self.change(job)
+        outcomes_of(self.result)[job.path] = Outcome.NO_CONTENT
         self.lacks_file |= not has_followed(job.entry)
+
+    def skip(self, job: Job) -> None:
+        """End a job because it must not overtake another one, which has ended early."""
+        self.change(job)
+        outcomes_of(self.result)[job.path] = Outcome.SKIPPED
 
     def is_unmoved(self, job: Job) -> bool:
         """Whether a job would remove the old name of a file that has not followed a rename."""
@@ -164,4 +178,5 @@ class Outcomes:
     def fail(self, job: Job, reason: str) -> None:
         """End a job that can't be done."""
         self.result.failed[job.path] = reason
+        outcomes_of(self.result)[job.path] = Outcome.IN_USE if reason == IN_USE else Outcome.FAILED
         self.jobs.pop(job.path, None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from l2sync.base.commit_outcome import Outcome
 from l2sync.modtree import ROOT, Entry, Kind, Order, Target, TreePath, covers, parent, refusal
 from l2sync.node import api
 
@@ -23,6 +24,7 @@ class Applying:
     done: list[Entry] = field(default_factory=list)
     changed: list[TreePath] = field(default_factory=list)
     failed: dict[TreePath, str] = field(default_factory=dict)
+    outcomes: dict[TreePath, Outcome] = field(default_factory=dict)
     touched: set[TreePath] = field(default_factory=set)
     beyond: bool = False
 
@@ -100,6 +102,7 @@ class Applying:
         data = self.find(entry)
         if data is None:
             self.give_up(entry)
+            self.outcomes[entry.path] = Outcome.NO_CONTENT
         else:
             self.ready[entry.path] = Inode(Kind.FILE, data, entry.mode, entry.mtime_ns)
 
@@ -222,7 +225,7 @@ def _commit(store: Store, key: api.BatchKey, targets: tuple[Target, ...], last: 
     if last:
         store.staged.pop(key, None)
     store.forget_leftovers(entry.path for entry in work.done)
-    return api.Committed(store.name, key, tuple(work.done), tuple(work.changed), work.failed)
+    return api.Committed(store.name, key, tuple(work.done), tuple(work.changed), work.failed, (), work.outcomes)
 
 
 def raise_paused(store: Store) -> None:

@@ -99,12 +99,12 @@ def _closes_first(host: Host, event: api.Committed, pointer: Entry) -> bool:
     before, batch = shared.tree.get(pointer.path), host.node.incoming_batches.batches.get(event.key)
     if before is None or not (before.kind is pointer.kind is Kind.DIR and before.mode & ~pointer.mode):
         return False
-    stages = None if batch is None else batch.rounds
-    if stages is None:
+    if (commit := host.node.incoming_batches.commits.running.get(event.key)) is None:
         return False
-    copies = frozenset().union(*stages.conflict_copies.values())
+    copies = frozenset().union(*commit.stages.conflict_copies.values())
+    entries = (*batch.relevant, *(record.entry for record in commit.late))
     also_gives = pointer.mode & ~before.mode or (pointer.uid, pointer.gid) != (before.uid, before.gid)
-    content = (one.path for one in batch.relevant if also_gives and not one.deleted and not one.is_pointer)
+    content = (one.path for one in entries if also_gives and not one.deleted and not one.is_pointer)
     return any(pointer.path in ancestors(path) for path in (*copies, *content))
 
 

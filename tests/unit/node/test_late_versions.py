@@ -42,7 +42,7 @@ class Node:
             trees={"t": self.shared},
             name=f"web{number}",
             now=0,
-            cluster=SimpleNamespace(session=number, peers={}, cluster_state=SimpleNamespace(sessions={})),
+            cluster=SimpleNamespace(id=number, session=number, peers={}, cluster_state=SimpleNamespace(sessions={})),
             emit=lambda effect: self._disk.append(effect) if isinstance(effect, Commit) else None,
             notify=lambda *_, **__: None,
             name_of=str,

@@ -14,7 +14,7 @@ from l2sync.modtree.merge import supersedes
 from l2sync.modtree.renames import are_copies
 from l2sync.modtree.replaced_directory import kept_closed
 from l2sync.node.deletions.deletion_guard import unversioned
-from l2sync.node.receive.closed_ancestors import closed_ancestors, keep_closed
+from l2sync.node.rights.closed_ancestors import closed_ancestors, keep_closed
 from l2sync.node.tree.merge_plan import MergePlan, make_plan
 from tests.unit.modtree.make import file, folder, nothing, written
 

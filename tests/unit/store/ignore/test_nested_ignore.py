@@ -14,6 +14,7 @@ from l2sync.modtree.patterns import read_patterns
 from l2sync.store.commit import expendable
 from l2sync.store.ignore import matcher, nested_files
 from l2sync.store.ignore.matcher import IgnoreMatcher
+from l2sync.store.staging.swap import Swapper
 from tests.rig.replica import Replica
 
 Make = Callable[..., Replica]
@@ -196,7 +197,7 @@ def test_what_is_another_owners_is_not_expendable(tmp_path: Path) -> None:
     fd = os.open(given, os.O_RDONLY)
     try:
         with pytest.raises(PermissionError, match="another user"):
-            expendable.clear(TreePath(b"d"), fd, Expendable(), (b"spare", fd))
+            expendable.clear(Swapper(None, None), TreePath(b"d"), fd, Expendable(), (b"spare", fd))
     finally:
         os.close(fd)
     assert (given / "cache" / "secret").exists()

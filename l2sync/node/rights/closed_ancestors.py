@@ -6,24 +6,18 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from l2sync.frames.ping_extensions import CLOSED_ANCESTORS
 from l2sync.modtree import (
     Entry,
     Kind,
-    TreePath,
     VersionVector,
     directories_above,
-    lingering,
 )
 from l2sync.modtree.generations import lacks_closing
 from l2sync.modtree.opened_directory import is_closed
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replaced_directory import is_provisional, kept_closed
-from l2sync.node.base.context import Context
-from l2sync.node.tree.merge_plan import MergePlan, is_news
+from l2sync.node.tree.merge_plan import MergePlan
 from l2sync.node.tree.shared_tree import SharedTree
-
-from .incoming_batch import IncomingBatch
 
 _DIR = Kind.DIR
 
@@ -38,22 +32,6 @@ def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry
     found = map(shared.tree.get, sorted(above.difference(one.path for one in entries.exceptions if one.kind is _DIR)))
     closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)
     return [replace(one, version=VersionVector(), dot=(0, 0)) if shared.withholds(one.path) else one for one in closed]
-
-
-def relied_on(ctx: Context, batch: IncomingBatch, merged: Iterable[Entry]) -> frozenset[TreePath] | None:
-    """See `Commit.relied_on`. It is unknown for 0.2.0, and if directories of other batches are merged, too."""
-    peer = ctx.cluster.cluster_state.sessions.get(batch.key[0])
-    others = {one for one in PackedEntries.of(merged).exceptions if one.kind is _DIR}
-    others -= {one for one in batch.relevant.exceptions if one.kind is _DIR}
-    if others or peer is None or not ctx.supports(peer, CLOSED_ANCESTORS):
-        return None
-    get = batch.shared.tree.get
-    return frozenset(one.path for one in batch.closed if not one.version.dots or is_news(get(one.path), one))
-
-
-def as_directory(entry: Entry) -> Entry:
-    """A tombstone counts, too: a deleted directory gets its permissions while something in it is alive."""
-    return lingering(entry) if entry.deleted else entry
 
 
 def keep_closed(plan: MergePlan, closed: Iterable[Entry]) -> None:

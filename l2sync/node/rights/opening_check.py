@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Set
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from l2sync.cluster import Peer
 from l2sync.frames import Piece
@@ -20,13 +22,22 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree import Piece as TreePiece
-from l2sync.modtree.opened_directory import shows, takes_away
+from l2sync.modtree.opened_directory import as_directory, shows, takes_away
 from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.node.base.probe import MAX_PREFIX, Probe, digest_in_pieces, parts
+from l2sync.node.base.subtree_query import MAX_PREFIX, SubtreeQuery, digest_in_pieces, parts
 from l2sync.node.tree.merge_plan import MergePlan, is_news
+from l2sync.node.tree.pending_set import Reason
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import as_directory
+
+class Verdict(NamedTuple):
+    """What an opening has to wait for."""
+
+    is_compared: bool
+    blocker: TreePath | None = None
+    """A path below it that is outdated even if the commit takes all of its candidates."""
+    awaited: Set[TreePath] = frozenset()
+    """The outdated paths below it at which there are candidates."""
 
 
 @dataclass(slots=True)
@@ -50,22 +61,16 @@ class OpeningCheck:
     peer: Peer
     batch: int
     """The batch's number. The peer's entries in earlier ones may be older than the openings."""
-    probe: Probe
+    query: SubtreeQuery
     openings: dict[TreePath, Entry]
     """The widest permissions for which the result holds."""
     began: int
     is_behind: bool
     """Whether this node may have missed a file and its removal. It needs the tombstone, to pass it on in time."""
     overtaken: dict[TreePath, list[Entry]]
-    """The files below the openings that the peer's earlier batches are still to bring."""
+    """The files below the openings that the peer's earlier batches are still to bring, or that are pending."""
     due: int = 0
     """When the next request may be sent."""
-    deferred: dict[TreePath, Entry] = field(default_factory=dict)
-    """The openings that their sender has committed, and this node has not."""
-    withheld: set[TreePath] = field(default_factory=set)
-    """New content and wider rights below those of them that also keep somebody out. Each has one above it."""
-    may_withhold: bool = True
-    """False once an opening waits for a pointer, which follows that content in turn."""
     unsent: set[TreePath] = field(default_factory=set)
     """The topmost paths that the peer lacks, because this node is joining or was away for too long."""
     rivals: set[TreePath] = field(default_factory=set)
@@ -75,23 +80,23 @@ class OpeningCheck:
     def __post_init__(self) -> None:
         for path in self.openings:
             if path == ROOT:  # a piece of the whole root would begin a round of anti-entropy
-                self.probe.places += parts((ROOT, b""))
+                self.query.places += parts((ROOT, b""))
             elif self.openings.keys().isdisjoint(ancestors(path)):
-                self.probe.places.append((path, b""))
+                self.query.places.append((path, b""))
 
     @property
     def session(self) -> int:
         """That of the peer."""
-        return self.probe.session
+        return self.query.session
 
     @property
     def is_listed(self) -> bool:
         """Whether all differences are known."""
-        return self.probe.is_complete
+        return self.query.is_complete
 
     def compare(self, piece: Piece) -> bool:
-        """Take a piece from the peer. Returns whether it replies to the probe. Raises InvalidPath."""
-        if not self.probe.take(piece):
+        """Take a piece from the peer. Returns whether it replies to the query. Raises InvalidPath."""
+        if not self.query.take(piece):
             return False
         shared, place = self.shared, (tree_path(piece.path), piece.prefix)
         tree, exclude = shared.parts.view(self.peer), shared.parts.excluded_by(self.peer)
@@ -99,7 +104,9 @@ class OpeningCheck:
         found = tree.differences(TreePiece(*place, piece.total, piece.buckets, piece.names), listed=False)
         deeper = (place for place in found.deeper if len(place[1]) < MAX_PREFIX)
         above = directories_above(self.overtaken)
-        self.probe.places += (one for one in deeper if self.is_behind or one[0] in above or tree.has_children(one[0]))
+        self.query.places += (
+            (path, prefix) for path, prefix in deeper if self.is_behind or path in above or tree.has_children(path)
+        )
         for path, is_unknown in found.ask:
             is_compared = self.is_behind or not is_unknown or path in self.overtaken
             if is_compared and not (exclude(path) or shared.setup.exclude(path)) and any(digests.get(path, b"")):
@@ -138,22 +145,23 @@ class OpeningCheck:
             del self._differences[path]
         return found
 
-    def awaits(self, entry: Entry) -> bool:
-        """Whether an opening waits for the path of an entry that is about to be committed."""
+    def awaiting(self, entry: Entry) -> list[TreePath]:
+        """The openings that wait for the path of an entry that is about to be committed."""
         mine, difference = self.shared.tree.get(entry.path), self._differences.get(entry.path)
         is_new = (mine is None or mine.deleted) and not entry.deleted
         if difference is None or (is_new and entry.path not in self.overtaken):
-            return False
-        return any(self._showing(entry.path, old) for old in self._outdated(entry.path, mine, difference))
+            return []
+        outdated = self._outdated(entry.path, mine, difference)
+        return [opening for old in outdated for opening in self._showing(entry.path, old)]
 
     def _outdated(self, path: TreePath, mine: Entry | None, difference: _Difference) -> list[Entry | None]:
         """A path's versions, here or on their way, that the peer has or may have removed, replaced or narrowed."""
-        theirs, failure = difference.theirs, self.shared.path_failures.failing.get(path)
+        theirs, reasons = difference.theirs, (record.reason for record in self.shared.pending.at(path))
         if mine is not None and digest_in_pieces(mine) == difference.digest:
             return []
         if mine is None and self.shared.ignored.rules.covers(path, Kind.TOMBSTONE):
             return []
-        if mine is not None and not mine.deleted and failure is not None and failure.in_use:
+        if mine is not None and not mine.deleted and Reason.IN_USE in reasons:
             return []
         found = [mine] if self._is_outdated(mine, theirs) else []
         if theirs is None or is_news(mine, theirs):

@@ -1,4 +1,4 @@
-"""Probes: requests for a peer's pieces of certain places. Pure.
+"""Subtree queries: requests for a peer's pieces of certain places. Pure.
 
 A request consists of pieces whose digests are all zeros. Every release replies with its own, and sends nothing else.
 """
@@ -25,9 +25,10 @@ _MAX_AWAITED = 4 * _PLACES_PER_MESSAGE
 _MAX_PARTS = 16 * _MAX_AWAITED
 
 
-def is_probe(message: Digests) -> bool:
+def is_query(message: Digests) -> bool:
     """Whether a peer only wants this node's pieces of these places."""
-    return 0 < len(message.pieces) <= _PLACES_PER_MESSAGE + 1 and all(one.buckets == _ZEROS for one in message.pieces)
+    pieces = message.pieces
+    return 0 < len(pieces) <= _PLACES_PER_MESSAGE + 1 and all(piece.buckets == _ZEROS for piece in pieces)
 
 
 def digest_in_pieces(entry: Entry) -> bytes:
@@ -41,8 +42,8 @@ def parts(place: Place) -> list[Place]:
 
 
 @dataclass(slots=True)
-class Probe:
-    """Fetches the pieces of ``places`` from one session. ``number`` tells it from the node's other probes."""
+class SubtreeQuery:
+    """Fetches the pieces of ``places`` from one session. ``number`` tells it from the node's other queries."""
 
     session: int
     number: int
@@ -50,7 +51,7 @@ class Probe:
     """Those that have yet to be requested. The owner may add more."""
     _awaited: set[Place] = field(default_factory=set)
     _echoed: bool = False
-    """Whether the peer has replied. Its pieces before that may be older than the probe."""
+    """Whether the peer has replied. Its pieces before that may be older than the query."""
 
     @property
     def is_complete(self) -> bool:
@@ -73,7 +74,7 @@ class Probe:
 
     def take(self, piece: Piece) -> bool:
         """Returns whether a piece from the peer is a reply. Raises InvalidPath."""
-        if piece.buckets == _ZEROS:  # the peer's own probe, which may have the same number and places
+        if piece.buckets == _ZEROS:  # the peer's own query, which may have the same number and places
             return False
         if (place := (tree_path(piece.path), piece.prefix)) == self._echo:
             self._echoed = True
