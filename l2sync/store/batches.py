@@ -15,9 +15,8 @@ from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 
 from .commit.applier import Applier
 from .commit.confinements import Confinements
-from .commit.outcomes import CommitResult
+from .commit.outcomes import CommitResult, Refusal
 from .commit.outdated_files import OutdatedFiles
-from .commit.unclosed_directories import UnclosedDirectories
 from .commit.unplaced_files import UnplacedFiles
 from .commit.waiting_paths import WaitingPaths
 from .fs.fsync import sync_tree
@@ -79,7 +78,6 @@ class Batches:
         self._staged: dict[BatchKey, StagedBatch] = {}
         self._reusable_staging = ReusableStaging(index)
         self.reservations = Reservations(guard.root, index, self._staged, self._reusable_staging, versions)
-        self.unclosed = UnclosedDirectories(index)
         self.unplaced = UnplacedFiles(index)
         self.confinements = Confinements()
         self.restricted = RestrictedFiles(index)
@@ -176,7 +174,6 @@ class Batches:
             refused.pop(ROOT, None)
         self._note_unapplied(key, entries, refused)
         outdated = self._outdated_for(key)
-        refused |= self.unclosed.refused(entries.without(refused), beneath)
         self.unplaced.note(entries, refused)
         admitted = entries.without(refused)
         self._guard.before_commit(beneath)
@@ -207,6 +204,7 @@ class Batches:
                     unplaced,
                     self.confinements,
                 )
+                applier.note_refused(_refusals(entries, refused))
                 result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
             self.former += applier.known.items()
             refreshed = applier.refreshed
@@ -233,7 +231,6 @@ class Batches:
         for one in self._outdated.values():
             one.forget(result.applied)
         self._note_unapplied(key, entries, changed.union(result.failed))
-        result.failed.update(refused)
         self.confinements.note_applied(targets.exceptions, result.applied)
         self.restricted.note(records.entries)
         self._scans.committed(records, applier.known)
@@ -284,7 +281,6 @@ class Batches:
     def _note_unapplied(self, key: BatchKey, entries: Sequence[Entry], paths: Collection[TreePath]) -> None:
         """Other hosts rely on the entries at these paths, which are not in place here."""
         unapplied = [entry for entry in entries if entry.path in paths] if paths else []
-        self.unclosed.note(unapplied)
         self._outdated_for(key).note(unapplied)
 
     def _outdated_for(self, key: BatchKey) -> OutdatedFiles:
@@ -343,6 +339,10 @@ class Batches:
                 self._reusable_staging.keep(batch)
             if batch.label not in self.interrupted.journals:
                 self._index.journal.close(batch.label)
+
+
+def _refusals(entries: Iterable[Entry], reasons: Mapping[TreePath, str]) -> list[Refusal]:
+    return [Refusal(entry, reasons[entry.path]) for entry in entries if entry.path in reasons] if reasons else []
 
 
 def _unused(batch: StagedBatch) -> list[TreePath]:

@@ -21,7 +21,6 @@ from .commit.leftovers import amended, blocked_directories, lingering_targets
 from .commit.outcomes import CommitResult
 from .commit.read_chunks import read_chunks
 from .commit.rebase import rebased
-from .commit.unclosed_directories import UnclosedDirectories
 from .fs.tree_root import Beneath
 from .fs.usable_space import usable_space
 from .history.ancestor_records import RecordWriter
@@ -646,10 +645,6 @@ def run_commit(
         return result, ()
     second = store.commit((key[0], 0), lingering)  # the batch may have ended
     return amended(result, lingering, second), tuple(entry.path for entry in second.applied)
-
-
-def unclosed_directories(store: TreeStore) -> UnclosedDirectories:
-    return store._batches.unclosed  # noqa: SLF001
 
 
 def stage_in_background(store: TreeStore, meanwhile: Meanwhile) -> Callable[[BatchKey], list[Future[Any]]]:

@@ -29,7 +29,7 @@ from l2sync.store.commit.outcomes import outcomes_of
 from l2sync.store.history.restore import RestoreResult
 from l2sync.store.index.positions import read_positions, write_positions
 from l2sync.store.index.suspect_paths import write_suspect_paths
-from l2sync.store.tree_store import mount_notices, own_arrivals, run_commit, unclosed_directories
+from l2sync.store.tree_store import mount_notices, own_arrivals, run_commit
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
@@ -293,7 +293,6 @@ class TreeExecutor:
             arrivals.unconfirmed = unconfirmed  # the next commit may begin before this one is reported
             with self.store.checked_once():
                 staged.extend(step.work() for step in staging)
-                unclosed_directories(self.store).relied_on = effect.relied_on
                 result, leftovers = run_commit(self.store, effect.key, effect.targets, effect.last)
             applied, changed = PackedEntries.of(result.applied), tuple(result.changed)
             return api.Committed(

@@ -98,8 +98,6 @@ class Commit:
     last: bool = True
     urgency: Urgency = Urgency.AT_ONCE
     """How soon the node needs the answer."""
-    relied_on: frozenset[TreePath] | None = None
-    """The only directories that may be closed further on the batch's origin than here; None: any may."""
 
 
 @dataclass(frozen=True, slots=True)

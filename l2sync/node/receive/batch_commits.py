@@ -204,7 +204,7 @@ class BatchCommits:
         targets = commit.stages.next()
         last = not commit.stages.waiting
         wake = Wake.COMMITTED if last and batch.is_small else Wake.RESULT
-        self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency, commit.relied_on))
+        self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency))
 
     def committed(self, event: Committed, now: int) -> None:
         """The disk has committed a stage: adopt its entries, scan again what a user changed, and go on."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from l2sync.base.commit_outcome import Outcome
 from l2sync.frames.ping_extensions import CLOSED_ANCESTORS
-from l2sync.modtree import Entry, TreePath
+from l2sync.modtree import Entry
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.modtree.packed_merge import Comparison, compare_with
 from l2sync.node.base.context import Context
@@ -41,7 +41,6 @@ class NextCommit:
     """All records of the batch whose turn it is, also those that wait."""
     late: list[Record] = field(init=False)
     """Those of ``records`` that earlier batches have brought."""
-    relied_on: frozenset[TreePath] | None = None
 
     def __post_init__(self) -> None:
         self.late = [record for record in self.records if record.wait is not None]
@@ -89,11 +88,7 @@ def plan_batch(ctx: Context, batch: IncomingBatch, checks: OpeningChecks) -> Nex
     if len(staged) != len(news.exceptions) or plan.ready.keys() != set(staged):
         news = packed.entries + [record.entry for record in plan.ready]
     merged, records = _merge(ctx, shared, checks, plan, news, source, compared)
-    commit = NextCommit(CommitStages.of(merged), records, packed, staged + unstaged)
-    if source.carries_closed and not commit.late:
-        get = shared.tree.get
-        commit.relied_on = frozenset(d.path for d in batch.closed if not d.version.dots or is_news(get(d.path), d))
-    return commit
+    return NextCommit(CommitStages.of(merged), records, packed, staged + unstaged)
 
 
 def _source_of(ctx: Context, batch: IncomingBatch) -> Source:

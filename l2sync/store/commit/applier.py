@@ -6,7 +6,7 @@ Each file is the old one or the new one at any time, and no user's change is los
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from itertools import compress
 
@@ -56,7 +56,7 @@ from .masked_writes import MaskedWrites
 from .new_directories import NewDirectories
 from .new_files import NewFiles
 from .old_files import OldFiles
-from .outcomes import CommitResult, Outcomes
+from .outcomes import CommitResult, Outcomes, Refusal
 from .outdated_files import OutdatedFiles
 from .precondition import Precondition, PreconditionCheck
 from .step_plan import StepPlan
@@ -150,6 +150,14 @@ class Applier:
         self._judge = PreconditionCheck(
             self._beneath, self._directories, self._links, self._sources, self._ignore, self._special, self._writes
         )
+
+    def note_refused(self, refusals: Sequence[Refusal]) -> None:
+        """These targets of the commit are refused. Others may depend on them."""
+        self.known.update(self._index.rows([entry.path for entry, _ in refusals]))
+        for entry, reason in refusals:
+            self._result.failed[entry.path] = reason
+            if entry.kind is Kind.DIR and _would_close(entry, self.known.get(entry.path)):
+                self._wanted_directories[entry.path] = entry
 
     def run(self, entries: PackedEntries, sync_all: Callable[[], None]) -> tuple[CommitResult, SignedEntries]:
         """Put the entries in place. Returns the result, and the entries with their signatures for the index.
@@ -582,6 +590,13 @@ class Applier:
         self.refreshed = self._links.refreshed(job.path for job in self._ended)
         if self.refreshed:
             self._records = [(entry, self.refreshed.pop(entry.path, sig)) for entry, sig in self._records]
+
+
+def _would_close(directory: Entry, row: Row | None) -> bool:
+    """Whether a directory's version may keep out a user who is let in now. Only the root takes files without a row."""
+    if row is None:
+        return directory.path == ROOT
+    return row.kind is Kind.DIR and lets_more_through(Access.of(directory), indexed_access(row))
 
 
 def _unseen_version(known: Entry, entry: Entry) -> bool:

@@ -44,6 +44,13 @@ def outcomes_of(result: CommitResult) -> dict[TreePath, Outcome]:
     return result._outcomes  # noqa: SLF001
 
 
+class Refusal(NamedTuple):
+    """An entry that this host does not accept, and why."""
+
+    entry: Entry
+    reason: str
+
+
 class Blocked(NamedTuple):
     """Why a path waits: ``file``, at or below it, is open for writing. ``mtime_ns``: of the version that waits."""
 
@@ -116,7 +123,7 @@ class Outcomes:
                 self._note(error)
             above = self.result.failed.get(parent(job.path))
             if error.errno in NOT_THERE and above is not None:
-                self.fail(job, f"the directory above it could not be made: {above.rpartition(': ')[2]}")
+                self.skip(job, f"the directory above it could not be made: {above.rpartition(': ')[2]}")
             elif error.errno in NOT_THERE and (parent(job.path) in self._changed or self._lost_above(job.path)):
                 self.change(job)
             else:
@@ -143,12 +150,13 @@ class Outcomes:
         """End a job because a user has changed its path, or a directory that it ``is_below``. It will be scanned."""
         self.result.changed.append(job.path)
         self._changed.add(job.path)
-        outcomes_of(self.result)[job.path] = Outcome.CHANGED
+        is_below_failure = any(path in self.result.failed for path in ancestors(job.path))
+        outcomes_of(self.result)[job.path] = Outcome.SKIPPED if is_below and is_below_failure else Outcome.CHANGED
         if has_followed(job.entry):
             self._unmoved.add(likeness(job.entry))
         elif (is_below or not (job.before or job.status)) and job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE):
-            faulty = (path in self.result.failed or path in self._scans.unreadable for path in ancestors(job.path))
-            self.lacks_file |= not any(faulty)  # else it may be left out for ever
+            is_below_fault = is_below_failure or any(path in self._scans.unreadable for path in ancestors(job.path))
+            self.lacks_file |= not is_below_fault  # else it may be left out for ever
         self.jobs.pop(job.path, None)
 
     def lack_content(self, job: Job) -> None:
@@ -160,9 +168,12 @@ class Outcomes:
         outcomes_of(self.result)[job.path] = Outcome.NO_CONTENT
         self.lacks_file |= not has_followed(job.entry)
 
-    def skip(self, job: Job) -> None:
-        """End a job because it must not overtake another one, which has ended early."""
-        self.change(job)
+    def skip(self, job: Job, failure: str | None = None) -> None:
+        """End a job because it depends on one that has ended early. ``failure``: the reason, if that has failed."""
+        if failure is None:
+            self.change(job)
+        else:
+            self.fail(job, failure)
         outcomes_of(self.result)[job.path] = Outcome.SKIPPED
 
     def is_unmoved(self, job: Job) -> bool:

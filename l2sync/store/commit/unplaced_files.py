@@ -18,8 +18,8 @@ from l2sync.modtree.renames import likeness
 from l2sync.store.index.index import Index
 
 from .job import Job
-from .unclosed_directories import LIFETIME
 
+LIFETIME = 900 * 10**9
 _MAX_UNPLACED = 1 << 17
 
 

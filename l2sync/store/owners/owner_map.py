@@ -166,7 +166,6 @@ class NamedOwners(OwnerMap):
 
     def _refused(self, entries: list[Entry], known: Callable[[TreePath], Entry | None]) -> dict[TreePath, str]:
         refused = {one.path: why for one in entries if not one.deleted and (why := self._refusal(one, known))}
-        # For later batches, `UnclosedDirectories` decides: the refused version may be lost with its host's disk.
         closed = {one.path: refused[one.path] for one in entries if one.kind is Kind.DIR and one.path in refused}
         below = {one.path: why for one in entries if not one.deleted and (why := _above(one.path, closed))}
         return below | refused

@@ -84,7 +84,7 @@ def test_nothing_is_put_into_a_directory_whose_new_group_is_unknown(tmp_path):
     assert b.take_from(a, a.scan())[b"dir"].startswith("there is no group 'secret': create it on the host that lacks")
     a.put("dir/key", 0)
     later = a.scan()
-    assert "dir could not be closed" in b.take_from(a, [a.entries[b"dir/key"]])[b"dir/key"]
+    assert "there is no group 'secret'" in b.take_from(a, [a.entries[b"dir"], a.entries[b"dir/key"]])[b"dir/key"]
     assert b.owner("dir/key") is None and not b.store.accounts_added()
 
     b.ids["secret"] = 61

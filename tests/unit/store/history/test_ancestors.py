@@ -16,8 +16,7 @@ from msgspec.structs import replace
 
 from l2sync.base.time_units import DAY
 from l2sync.modtree import Entry, TreePath
-from l2sync.store import CannotResolve, tree_store
-from l2sync.store.commit import unclosed_directories
+from l2sync.store import CannotResolve
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.history import versions
@@ -376,7 +375,7 @@ def test_owners_by_name(replica: Make) -> None:
 # --- other hosts ---
 
 
-def test_it_reaches_no_host_that_could_not_close_the_directory(two: Pair) -> None:
+def test_it_reaches_no_host_that_could_not_close_the_directory_in_the_same_commit(two: Pair) -> None:
     a, b = two
     delete(a, b)
     make_directory(a.root / "top/closed", 0o755, USER)
@@ -384,45 +383,12 @@ def test_it_reaches_no_host_that_could_not_close_the_directory(two: Pair) -> Non
     make_directory(b.root / "top/closed", 0o700)
     closing = b.scan()
     os.utime(a.root / "top/closed", ns=(5, 5))  # as its owner may
-    assert a.receive(b, closing).changed == [b"top/closed"]
     restore(b)
-    restored = [entry for entry in b.scan() if entry.path != b"top/closed"]
-    assert "top/closed could not be closed" in a.receive(b, restored).failed[KEY] and not can_read(a)
+    entries = closing + [entry for entry in b.scan() if entry.path != b"top/closed"]
+    assert {b"top/closed", KEY} <= set(a.receive(b, entries).changed) and not can_read(a)
     a.scan()
-    assert not a.receive(b, closing).failed and not a.receive(b, restored).failed
+    assert not a.receive(b, entries).failed
     assert (a.root / KEY.decode()).exists() and not can_read(a)
-
-
-def test_a_closing_that_no_host_repeats_holds_up_no_file_for_ever(two: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    a, b = two
-    make_directory(b.root / "top/open", 0o755)
-    (b.root / "top/open/f").write_text("first")
-    a.mirror(b)
-    (b.root / "top/open").chmod(0o700)
-    (a.root / "top/open").chmod(0o757)
-    assert a.receive(b, b.scan()).changed == [b"top/open"]
-    a.scan()
-    (b.root / "top/open/f").write_text("second")
-    edit = b.scan()
-    assert a.receive(b, edit).failed
-    monkeypatch.setattr(unclosed_directories, "LIFETIME", 0)
-    assert not a.receive(b, edit).failed and (a.root / "top/open/f").read_text() == "second"
-
-
-def test_a_closing_holds_up_only_the_files_of_hosts_that_have_it(two):
-    a, b = two
-    make_directory(b.root / "top/open", 0o755)
-    a.mirror(b)
-    (b.root / "top/open").chmod(0o700)
-    (a.root / "top/open").chmod(0o757)
-    assert a.receive(b, b.scan()).changed == [b"top/open"]
-    a.scan()
-    for name, relied_on, fails in (("f", {b"top/open"}, True), ("g", set(), False)):
-        (b.root / "top/open" / name).write_text(name)
-        tree_store.unclosed_directories(a.store).relied_on = relied_on
-        assert bool(a.receive(b, [one for one in b.scan() if one.path != b"top/open"]).failed) == fails
-    (b.root / "top/open/h").write_text("h")
-    assert a.receive(b, [one for one in b.scan() if one.path != b"top/open"]).failed, "it holds for one commit"
 
 
 def test_it_is_private_while_an_absent_host_may_have_made_the_directory_again(two: Pair) -> None:
