@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from typing import Any, TypeAlias
 
-from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import ROOT, Chunk, Entry, Target, TreePath
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 
 from .commit.applier import Applier
 from .commit.confinements import Confinements
-from .commit.outcomes import CommitResult, Refusal
-from .commit.outdated_files import OutdatedFiles
+from .commit.outcomes import CommitResult, Refusal, refusals
 from .commit.unplaced_files import UnplacedFiles
 from .commit.waiting_paths import WaitingPaths
 from .fs.fsync import sync_tree
@@ -49,7 +47,6 @@ from .staging.sweep import sweep
 from .watch.watcher import OwnArrivals
 
 BatchKey: TypeAlias = tuple[int, int]
-_MAX_SESSIONS = 256
 _REST = "~rest"
 """Ends the label of a second journal. It names the paths of a batch at which an error ended the commit."""
 
@@ -81,8 +78,6 @@ class Batches:
         self.unplaced = UnplacedFiles(index)
         self.confinements = Confinements()
         self.restricted = RestrictedFiles(index)
-        self._outdated = BoundedDict[int, OutdatedFiles](_MAX_SESSIONS)
-        """By the origin's session. In its next one, the origin may have lost a version in a rollback."""
         self.waiting = WaitingPaths(index)
         """The paths that wait for a file to be closed."""
         self.spares = SpareFiles(index)
@@ -157,11 +152,18 @@ class Batches:
         return self._staged[key].io.running() if key in self._staged else []
 
     def commit(
-        self, swapper: Swapper, key: BatchKey, targets: Iterable[Target], last: bool, special: bool
+        self,
+        swapper: Swapper,
+        key: BatchKey,
+        targets: Iterable[Target],
+        last: bool,
+        special: bool,
+        unmapped: Sequence[Refusal],
     ) -> CommitResult:
         """Put the targets in place on disk, and record them in the index. The ``last`` commit of a batch ends it.
 
-        ``special``: whether FIFOs and device nodes are kept in sync as well.
+        ``special``: whether FIFOs and device nodes are kept in sync as well. ``unmapped``: further targets, whose
+        owners are unknown here.
         """
         beneath, targets = swapper.beneath, PackedTargets.of(targets)
         if (staged := self._of(key, beneath)) is not None:
@@ -172,8 +174,6 @@ class Batches:
         refused = self._refused(entries, beneath)
         if key[1] == 0 and staged is None:  # a restore gives the root back what it had on this host
             refused.pop(ROOT, None)
-        self._note_unapplied(key, entries, refused)
-        outdated = self._outdated_for(key)
         self.unplaced.note(entries, refused)
         admitted = entries.without(refused)
         self._guard.before_commit(beneath)
@@ -196,7 +196,6 @@ class Batches:
                     special,
                     batch,
                     note,
-                    outdated,
                     own,
                     keeping,
                     freeing,
@@ -204,7 +203,7 @@ class Batches:
                     unplaced,
                     self.confinements,
                 )
-                applier.note_refused(_refusals(entries, refused))
+                applier.note_refused([*unmapped, *refusals(entries, refused)])
                 result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
             self.former += applier.known.items()
             refreshed = applier.refreshed
@@ -218,7 +217,7 @@ class Batches:
             self.waiting.note(beneath, applier.outcomes.blocked)
             # The content of waiting paths stays staged, so that it need not be sent again.
             waiting = [path for path in self.waiting.paths if path in batch.files]
-            batch.targeted.update(entries.without(changed := set(result.changed)).chunks)
+            batch.targeted.update(entries.without(set(result.changed)).chunks)
             unused = _unused(batch) if last and not waiting else []
             closed = batch.label if last and not (waiting or unused or batch.label in interrupted) else None
             # After the files are durable: else the index would name what a power failure undoes. Closes the journal.
@@ -228,9 +227,6 @@ class Batches:
             raise
         self.unplaced.note(entries, result.failed)
         self.unplaced.forget(result.applied)
-        for one in self._outdated.values():
-            one.forget(result.applied)
-        self._note_unapplied(key, entries, changed.union(result.failed))
         self.confinements.note_applied(targets.exceptions, result.applied)
         self.restricted.note(records.entries)
         self._scans.committed(records, applier.known)
@@ -275,17 +271,7 @@ class Batches:
             self._note_failed(key, [self._index.owners.local(one) for one in entries if one.path in refused], refused)
 
     def _note_failed(self, key: BatchKey, entries: Sequence[Entry], failed: Mapping[TreePath, str]) -> None:
-        self._note_unapplied(key, entries, failed)
         self.unplaced.note(entries, failed)
-
-    def _note_unapplied(self, key: BatchKey, entries: Sequence[Entry], paths: Collection[TreePath]) -> None:
-        """Other hosts rely on the entries at these paths, which are not in place here."""
-        unapplied = [entry for entry in entries if entry.path in paths] if paths else []
-        self._outdated_for(key).note(unapplied)
-
-    def _outdated_for(self, key: BatchKey) -> OutdatedFiles:
-        self._outdated[key[0]] = found = self._outdated.get(key[0]) or OutdatedFiles(self._index)
-        return found
 
     def discard(self, key: BatchKey) -> None:
         """Forget a batch. Its received chunks are kept for a while, in case another batch needs the same content."""
@@ -339,10 +325,6 @@ class Batches:
                 self._reusable_staging.keep(batch)
             if batch.label not in self.interrupted.journals:
                 self._index.journal.close(batch.label)
-
-
-def _refusals(entries: Iterable[Entry], reasons: Mapping[TreePath, str]) -> list[Refusal]:
-    return [Refusal(entry, reasons[entry.path]) for entry in entries if entry.path in reasons] if reasons else []
 
 
 def _unused(batch: StagedBatch) -> list[TreePath]:

@@ -18,7 +18,7 @@ from l2sync.modtree.packed_observations import PackedObservations
 
 from .batches import Batches, BatchKey
 from .commit.leftovers import amended, blocked_directories, lingering_targets
-from .commit.outcomes import CommitResult
+from .commit.outcomes import CommitResult, refusals
 from .commit.read_chunks import read_chunks
 from .commit.rebase import rebased
 from .fs.tree_root import Beneath
@@ -568,11 +568,11 @@ class TreeStore:
             self._flag_closed_files(beneath)
             local, refused = self.index.owners.targets(rebased(targets, self.index), self.index.entry)
             self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
-            result = self._batches.commit(swapper, key, local, last, self.options.devices)
+            unmapped = refusals(map(self.index.owners.local, targets.entries() if refused else ()), refused)
+            result = self._batches.commit(swapper, key, local, last, self.options.devices, unmapped)
             flag_suspects(beneath, self.index, self._scans.seen, set(result.changed))
             applied = self.index.owners.all_portable(result.applied)
             result.applied = applied if targets.files else list(applied)
-            result.failed.update(refused)
             return result
 
     def closed(self, paths: Iterable[TreePath]) -> list[TreePath]:

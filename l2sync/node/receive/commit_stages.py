@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import cache
 
 from l2sync.base.commit_outcome import Outcome
-from l2sync.modtree import Kind, Target, TreePath, ancestors
+from l2sync.modtree import Kind, Target, TreePath, ancestors, directories_above
 from l2sync.modtree.opened_directory import opens, relies_on, shows, takes_away
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries, PackedTargets
@@ -77,8 +77,8 @@ class CommitStages:
         return cls(rounds, copies_of, plan.gave_way, closing)
 
     def next(self) -> PackedTargets:
-        """The targets of the next stage, without those whose conflict copies are missing."""
-        doing = list[Target]()
+        """The targets of the next stage, without those that depend on a target which is not in place."""
+        doing, unsettled = list[Target](), directories_above(self.lacking)
         for target in self.waiting.pop(0):
             path = target.entry.path
             if self.lacking and (missing := self.conflict_copies.get(path, frozenset()) & self.lacking.keys()):
@@ -86,6 +86,8 @@ class CommitStages:
                 reasons = (self.failed[copy] for copy in missing if copy in self.failed)
                 why = next(reasons, "something else is at its path")
                 self.failed[path] = f"its conflict copy cannot be made: {why}"
+            elif path in unsettled and opens(target.expected, target.entry):
+                self.lacking[path] = Outcome.SKIPPED
             else:
                 doing.append(target)
         self.doing = PackedTargets(doing, self.files, self.expected)

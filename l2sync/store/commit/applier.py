@@ -23,14 +23,14 @@ from l2sync.modtree import (
     parent,
 )
 from l2sync.modtree.access import Access
-from l2sync.modtree.opened_directory import opens
+from l2sync.modtree.opened_directory import opens, takes_away
 from l2sync.modtree.packed_entries import Item, PackedEntries
 from l2sync.modtree.packed_merge import Comparison, Relation
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import SPECIAL, kind_of, outdated_signature, signature
-from l2sync.store.history.exposure import lets_more_through
+from l2sync.store.history.exposure import lets_more_through, opened_level
 from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index, Row, compare_with_rows, has_packed_rows
@@ -57,7 +57,6 @@ from .new_directories import NewDirectories
 from .new_files import NewFiles
 from .old_files import OldFiles
 from .outcomes import CommitResult, Outcomes, Refusal
-from .outdated_files import OutdatedFiles
 from .precondition import Precondition, PreconditionCheck
 from .step_plan import StepPlan
 from .touched_directories import TouchedDirectories
@@ -67,6 +66,10 @@ from .unsynced_entries import UnsyncedEntries
 
 _UNLINKED = b""
 """Stands for the staged name of a follower whose leader can't be linked into the staging area."""
+
+
+class _Delayed(Unsynced):
+    """A directory stays closed because another target of the commit has failed."""
 
 
 class Applier:
@@ -84,7 +87,6 @@ class Applier:
         special: bool,
         batch: StagedBatch,
         note: Callable[[OSError], object],
-        outdated: OutdatedFiles,
         arrivals: OwnArrivals,
         keeping: Keeping | None,
         freeing: DeferredFree | None,
@@ -96,7 +98,6 @@ class Applier:
         self._receive, self._reported = scans.receive, ReportedPaths() if scans.receive else scans.seen
         self._swapper = swapper
         self._beneath = beneath = swapper.beneath
-        self._outdated = outdated
         self._keeping = keeping
         self._freeing = freeing
         self._index = index
@@ -110,6 +111,9 @@ class Applier:
         self.outcomes = Outcomes(beneath, self.known, note, scans)
         self._jobs, self._ended, self._result = self.outcomes.jobs, self.outcomes.ended, self.outcomes.result
         self._wanted_directories: dict[TreePath, Entry] = {}
+        self._refused: list[Entry] = []
+        self._outdated: list[TreePath] = []
+        """The files that were to be removed, replaced or narrowed, and are still here (decision 131)."""
         self._writes = MaskedWrites(self._directories)
         self._written = TouchedDirectories(
             beneath, self._directories, self.known, self._jobs, self._wanted_directories, note
@@ -156,6 +160,7 @@ class Applier:
         self.known.update(self._index.rows([entry.path for entry, _ in refusals]))
         for entry, reason in refusals:
             self._result.failed[entry.path] = reason
+            self._refused.append(entry)
             if entry.kind is Kind.DIR and _would_close(entry, self.known.get(entry.path)):
                 self._wanted_directories[entry.path] = entry
 
@@ -178,11 +183,9 @@ class Applier:
                     self._swapper, self.outcomes, self._sources, self._links, self._batch, self._directories
                 )
                 shared.separate()
-            self._outdated.forget(job.entry for job in self._ended)
-            self._outdated.forget(entry for entry, _ in self._records)
-            self._outdated.forget(self._old_files.applied())
             if unapplied := {*self._result.failed, *self._result.changed}:
-                self._outdated.note(entry for entry in entries if entry.path in unapplied)
+                left = (entry for entry in (*self._refused, *entries) if entry.path in unapplied)
+                self._outdated = [entry.path for entry in left if _is_outdated(self.known.get(entry.path), entry)]
             # Directories get their attributes last, because every change in them sets their times. They close from
             # the deepest up; those that have to wait for one above then open from the top down.
             directories = [job for job in self.outcomes.in_order() if job.entry.kind is Kind.DIR]
@@ -516,6 +519,8 @@ class Applier:
             if self._commit_directories.finish(job, partial(self._check_emptied, job)):
                 self._written.note(job.path)
                 self._ended.append(job)
+        except _Delayed as error:
+            self.outcomes.skip(job, str(error))
         except Unsynced as error:
             self.outcomes.fail(job, str(error))
 
@@ -536,13 +541,14 @@ class Applier:
             if lets_more_through(Access.of(wanted), indexed_access(row)):
                 raise self._delayed_by(path, f"{display_path(path)} is closed")
         # As the node has ordered the stages: what is no opening there precedes the files, which then wait for it.
-        for path in self._outdated.exposed(job.path, before, after) if opens(job.before, job.entry) else ():
-            below = path[len(job.path) :].lstrip(b"/")
+        for path in self._outdated if opens(job.before, job.entry) else ():
+            if not covers(job.path, path) or opened_level([before], [after], indexed_access(self.known[path])) is None:
+                continue
             if not has_writer(name(path), self._directories.holder(path)):  # that is a concurrent write
-                raise self._delayed_by(path, f"{display_path(below)} is in sync")
+                raise self._delayed_by(path, f"{display_path(path[len(job.path) :].lstrip(b'/'))} is in sync")
 
     def _delayed_by(self, path: TreePath, until: str) -> Exception:
-        return Raced() if path in self._result.changed else Unsynced(f"it is not opened to more users until {until}")
+        return Raced() if path in self._result.changed else _Delayed(f"it is not opened to more users until {until}")
 
     def _is_kept(self, job: Job) -> bool:
         """Whether what a job replaces becomes a kept version."""
@@ -597,6 +603,13 @@ def _would_close(directory: Entry, row: Row | None) -> bool:
     if row is None:
         return directory.path == ROOT
     return row.kind is Kind.DIR and lets_more_through(Access.of(directory), indexed_access(row))
+
+
+def _is_outdated(row: Row | None, wanted: Entry) -> bool:
+    """Whether a row is that of a file or link which a newer version removes, replaces or narrows."""
+    if row is None or not row.alive or row.kind is Kind.DIR:
+        return False
+    return not row.entry().version.covers(wanted.version) and takes_away(row.entry(), wanted)
 
 
 def _unseen_version(known: Entry, entry: Entry) -> bool:

@@ -51,6 +51,11 @@ class Refusal(NamedTuple):
     reason: str
 
 
+def refusals(entries: Iterable[Entry], reasons: Mapping[TreePath, str]) -> list[Refusal]:
+    """Those of the entries for whose paths there is a reason."""
+    return [Refusal(entry, reasons[entry.path]) for entry in entries if entry.path in reasons] if reasons else []
+
+
 class Blocked(NamedTuple):
     """Why a path waits: ``file``, at or below it, is open for writing. ``mtime_ns``: of the version that waits."""
 

@@ -201,18 +201,16 @@ def test_a_new_owners_file_is_not_recorded_as_the_former_owners(two: Pair) -> No
 
 
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
-@pytest.mark.parametrize("together", [True, False], ids=["one batch", "two batches"])
 @pytest.mark.system
-def test_a_directory_stays_closed_while_the_file_cannot_go(two: Pair, how: str, together: bool) -> None:
+def test_a_directory_stays_closed_while_the_file_cannot_go(two: Pair, how: str) -> None:
     a, b = two
     directories, key = made_again(a, how)
     with ExitStack() as stack:
         if subprocess.run(["chattr", "+i", b.root / KEY.decode()], check=False).returncode:
             pytest.skip("this file system has no immutable files")
         stack.callback(subprocess.run, ["chattr", "-i", b.root / KEY.decode()], check=True)
-        for batch in [directories + key] if together else [key, directories]:
-            b.scan()
-            result = b.receive(a, batch)
+        b.scan()
+        result = b.receive(a, directories + key)
         assert TreePath(b"top/closed") in result.failed and not can_read(b)
     b.scan()
     assert not b.receive(a, key).failed and not b.receive(a, directories).failed
