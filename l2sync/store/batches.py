@@ -9,13 +9,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeAlias
 
+from l2sync.base.commit_outcome import Outcome
 from l2sync.modtree import ROOT, Chunk, Entry, Target, TreePath
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 
 from .commit.applier import Applier
 from .commit.confinements import Confinements
-from .commit.outcomes import CommitResult, Refusal, refusals
-from .commit.unplaced_files import UnplacedFiles
+from .commit.outcomes import CommitResult, Refusal, outcomes_of, refusals
 from .commit.waiting_paths import WaitingPaths
 from .fs.fsync import sync_tree
 from .fs.open_directories import Directories
@@ -75,7 +75,6 @@ class Batches:
         self._staged: dict[BatchKey, StagedBatch] = {}
         self._reusable_staging = ReusableStaging(index)
         self.reservations = Reservations(guard.root, index, self._staged, self._reusable_staging, versions)
-        self.unplaced = UnplacedFiles(index)
         self.confinements = Confinements()
         self.restricted = RestrictedFiles(index)
         self.waiting = WaitingPaths(index)
@@ -111,7 +110,6 @@ class Batches:
         self._end(key, keep=False)
         batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve, self.threads)
         refused = self._refused(entries, beneath)
-        self._note_failed(key, entries, refused)
         entries = entries.without(refused)
         batch.journaled = self._index.journal.write(batch.label, entries)
         directories = Directories(beneath)
@@ -128,7 +126,6 @@ class Batches:
                     next(steps)
             except StopIteration as end:
                 self._check_room(batch)
-                self._note_failed(key, entries, end.value.failed)
                 return StagingResult(end.value.missing, end.value.failed | refused)
             return None
 
@@ -174,7 +171,6 @@ class Batches:
         refused = self._refused(entries, beneath)
         if key[1] == 0 and staged is None:  # a restore gives the root back what it had on this host
             refused.pop(ROOT, None)
-        self.unplaced.note(entries, refused)
         admitted = entries.without(refused)
         self._guard.before_commit(beneath)
         if (batch := self._of(key, beneath)) is None:
@@ -188,21 +184,8 @@ class Batches:
         try:
             with self._versions.keeping(beneath, _without(targets, refused)) as keeping:
                 rules, note, scans, own = self._ignore, self._guard.note, self._scans, self.arrivals
-                index, freeing, unplaced = self._index, self.freeing, self.unplaced
-                applier = Applier(
-                    swapper,
-                    index,
-                    rules,
-                    special,
-                    batch,
-                    note,
-                    own,
-                    keeping,
-                    freeing,
-                    scans,
-                    unplaced,
-                    self.confinements,
-                )
+                index, freeing, confined = self._index, self.freeing, self.confinements
+                applier = Applier(swapper, index, rules, special, batch, note, own, keeping, freeing, scans, confined)
                 applier.note_refused([*unmapped, *refusals(entries, refused)])
                 result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
             self.former += applier.known.items()
@@ -217,7 +200,8 @@ class Batches:
             self.waiting.note(beneath, applier.outcomes.blocked)
             # The content of waiting paths stays staged, so that it need not be sent again.
             waiting = [path for path in self.waiting.paths if path in batch.files]
-            batch.targeted.update(entries.without(set(result.changed)).chunks)
+            skipped = (path for path, outcome in outcomes_of(result).items() if outcome is Outcome.SKIPPED)
+            batch.targeted.update(entries.without({*result.changed, *skipped}).chunks)
             unused = _unused(batch) if last and not waiting else []
             closed = batch.label if last and not (waiting or unused or batch.label in interrupted) else None
             # After the files are durable: else the index would name what a power failure undoes. Closes the journal.
@@ -225,8 +209,6 @@ class Batches:
         except BaseException:
             interrupted.add(batch.label)
             raise
-        self.unplaced.note(entries, result.failed)
-        self.unplaced.forget(result.applied)
         self.confinements.note_applied(targets.exceptions, result.applied)
         self.restricted.note(records.entries)
         self._scans.committed(records, applier.known)
@@ -264,14 +246,6 @@ class Batches:
             sync_overlapped(beneath.sync, self.threads)
         finally:
             self.syncing = None
-
-    def note_unmapped(self, key: BatchKey, entries: Iterable[Entry], refused: Mapping[TreePath, str]) -> None:
-        """Some of these portable entries are refused because of their owners, each for its reason."""
-        if refused:
-            self._note_failed(key, [self._index.owners.local(one) for one in entries if one.path in refused], refused)
-
-    def _note_failed(self, key: BatchKey, entries: Sequence[Entry], failed: Mapping[TreePath, str]) -> None:
-        self.unplaced.note(entries, failed)
 
     def discard(self, key: BatchKey) -> None:
         """Forget a batch. Its received chunks are kept for a while, in case another batch needs the same content."""

@@ -536,7 +536,6 @@ class TreeStore:
                 if begun is None:
                     local, unmapped = self.index.owners.incoming(entries, self.index.entry)
                     refused.update(unmapped)
-                    self._batches.note_unmapped(key, entries, unmapped)
                     begun = self._batches.prepare(beneath, key, local, chunks)
                 staged = begun(beneath)
                 return staged and StagingResult(staged.missing, staged.failed | refused)
@@ -567,7 +566,6 @@ class TreeStore:
             beneath = swapper.beneath
             self._flag_closed_files(beneath)
             local, refused = self.index.owners.targets(rebased(targets, self.index), self.index.entry)
-            self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
             unmapped = refusals(map(self.index.owners.local, targets.entries() if refused else ()), refused)
             result = self._batches.commit(swapper, key, local, last, self.options.devices, unmapped)
             flag_suspects(beneath, self.index, self._scans.seen, set(result.changed))

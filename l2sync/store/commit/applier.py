@@ -50,6 +50,7 @@ from .directories import NOT_EMPTY, CommitDirectories, Unsynced
 from .forwarding import Forwarding
 from .hidden_directories import HiddenDirectories
 from .job import Job
+from .kept_names import KeptNames
 from .late_writers import LateWriters
 from .link_plan import LinkPlan
 from .masked_writes import MaskedWrites
@@ -60,7 +61,6 @@ from .outcomes import CommitResult, Outcomes, Refusal
 from .precondition import Precondition, PreconditionCheck
 from .step_plan import StepPlan
 from .touched_directories import TouchedDirectories
-from .unplaced_files import KeptNames, UnplacedFiles
 from .unshare import SharedInodes
 from .unsynced_entries import UnsyncedEntries
 
@@ -91,10 +91,8 @@ class Applier:
         keeping: Keeping | None,
         freeing: DeferredFree | None,
         scans: ScanSession,
-        unplaced: UnplacedFiles,
         confined: Confinements,
     ) -> None:
-        self._unplaced = unplaced
         self._receive, self._reported = scans.receive, ReportedPaths() if scans.receive else scans.seen
         self._swapper = swapper
         self._beneath = beneath = swapper.beneath
@@ -126,7 +124,7 @@ class Applier:
         self._late_writers = LateWriters(swapper, batch, self.outcomes, freeing)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
-        self._kept_names = KeptNames(unplaced, (), self._result.failed)
+        self._kept_names = KeptNames((), self.known, self._result.failed)
         self._hidden = HiddenDirectories(swapper, batch, self._directories, self.outcomes, ())
         self._records: list[tuple[Entry, bytes]] = []
         self._packed_records: list[tuple[Item, bytes]] = []
@@ -264,7 +262,7 @@ class Applier:
         gone = set(filter(self._directories.is_gone, reported))
         self._order = StepPlan(entries.exceptions)
         if self._order.needed:  # the deletion of an old name is a pointer
-            self._kept_names = KeptNames(self._unplaced, entries, self._result.failed)
+            self._kept_names = KeptNames((*self._refused, *entries), self.known, self._result.failed)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
         rewritten, known_paths = list[Job](), set(rows)
         if has_packed_rows(entries, rows):
@@ -487,7 +485,7 @@ class Applier:
             self.outcomes.change(job)
             return True
         if (reason := self._kept_names.reason(job)) is not None:
-            self.outcomes.fail(job, reason)
+            self.outcomes.skip(job, reason)
         return reason is not None
 
     def _remove(self, job: Job) -> None:

@@ -34,25 +34,21 @@ def scan_moves(host):
 
 def deliver(a, b, entries):
     key, entries = b.stage(a, entries)
-    return b.commit(key, [entry for entry in entries if entry.path not in b.unstaged]).failed
+    return b.commit(key, entries).failed
 
 
 def files(host):
     return {path.relative_to(host.root).as_posix() for path in host.root.glob("[!.]*/[0-9]")}
 
 
-@pytest.mark.parametrize("together", [True, False], ids=["one batch", "two batches"])
-def test_only_the_old_name_of_a_refused_file_stays(hosts, together):
+def test_only_the_old_name_of_a_refused_file_stays(hosts):
     a, b = hosts
     (a.root / "docs").rename(a.root / "new")
     (a.root / "other").rename(a.root / "renamed")
     os.chown(a.root / "new/1", 0, 0)
-    entries = scan_moves(a)
-    living, deleted = [one for one in entries if not one.deleted], [one for one in entries if one.deleted]
-    for batch in [entries] if together else [living, deleted]:
-        failed = deliver(a, b, batch)
+    failed = deliver(a, b, scan_moves(a))
     assert files(b) == {"docs/1", "new/2"} and not (b.root / "other").exists()
-    assert failed.keys() == {b"docs", b"docs/1"} and "waits for the new name new/1" in failed[b"docs/1"]
+    assert failed.keys() == {b"docs", b"docs/1", b"new/1"} and "waits for the new name new/1" in failed[b"docs/1"]
 
     os.chown(a.root / "new/1", 1001, 1001)
     assert not deliver(a, b, [*scan_moves(a), a.entries[b"docs"], a.entries[b"docs/1"]])
