@@ -15,8 +15,8 @@ from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 
 from .commit.applier import Applier
 from .commit.confinements import Confinements
+from .commit.open_files import OpenFiles
 from .commit.outcomes import CommitResult, Refusal, outcomes_of, refusals
-from .commit.waiting_paths import WaitingPaths
 from .fs.fsync import sync_tree
 from .fs.open_directories import Directories
 from .fs.stat import signed_size
@@ -77,8 +77,7 @@ class Batches:
         self.reservations = Reservations(guard.root, index, self._staged, self._reusable_staging, versions)
         self.confinements = Confinements()
         self.restricted = RestrictedFiles(index)
-        self.waiting = WaitingPaths(index)
-        """The paths that wait for a file to be closed."""
+        self.open_files = OpenFiles(index)
         self.spares = SpareFiles(index)
         """Replaced copies of large busy files."""
         self.freeing = DeferredFree(self.spares.adopt)
@@ -179,7 +178,7 @@ class Batches:
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(admitted, batch.journaled))
         note_openings(self._index, [one for one in targets.exceptions if one.entry.path not in refused])
         interrupted = self.interrupted.journals
-        self.waiting.release(beneath, admitted.paths)
+        self.open_files.release(beneath, admitted.paths)
         started = time.time_ns()
         try:
             with self._versions.keeping(beneath, _without(targets, refused)) as keeping:
@@ -196,10 +195,10 @@ class Batches:
             if applier.outcomes.broken_off:
                 interrupted.add(rest := batch.label + _REST)
                 self._index.journal.write(rest, applier.outcomes.broken_off)
-            self.waiting.forget(records.entries.paths)
-            self.waiting.note(beneath, applier.outcomes.blocked)
+            self.open_files.forget(records.entries.paths)
+            self.open_files.note(beneath, applier.outcomes.blocked)
             # The content of waiting paths stays staged, so that it need not be sent again.
-            waiting = [path for path in self.waiting.paths if path in batch.files]
+            waiting = [path for path in self.open_files.paths if path in batch.files]
             skipped = (path for path, outcome in outcomes_of(result).items() if outcome is Outcome.SKIPPED)
             batch.targeted.update(entries.without({*result.changed, *skipped}).chunks)
             unused = _unused(batch) if last and not waiting else []

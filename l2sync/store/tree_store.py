@@ -576,9 +576,9 @@ class TreeStore:
     def closed(self, paths: Iterable[TreePath]) -> list[TreePath]:
         """Those of the paths that no longer wait for a file to be closed. Raises Paused."""
         with self._access.trusted() as beneath:
-            waiting = self._batches.waiting
-            waiting.release(beneath, list(waiting.paths))
-            return [path for path in paths if path not in waiting.paths]
+            open_files = self._batches.open_files
+            open_files.release(beneath, list(open_files.paths))
+            return [path for path in paths if path not in open_files.paths]
 
     def note_databases(self, paths: Iterable[TreePath]) -> None:
         """Look for running databases among the paths of a scan: see `warnings`."""

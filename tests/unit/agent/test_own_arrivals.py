@@ -14,8 +14,8 @@ from l2sync.modtree import Entry, Kind, Target
 from l2sync.node import api
 from l2sync.store import Naming, TreeOptions, Watcher, open_watcher
 from l2sync.store.commit.new_files import MIN_ENTRIES, NewFiles
+from l2sync.store.commit.open_files import OpenFiles
 from l2sync.store.commit.touched_directories import TouchedDirectories
-from l2sync.store.commit.waiting_paths import WaitingPaths
 from l2sync.store.tree_store import own_arrivals
 from tests.rig.replica import Replica, chunk_table
 
@@ -59,7 +59,7 @@ MOMENTS = {
     "before the renames": (NewFiles, "place"),
     "between the renames": (TouchedDirectories, "enter"),
     "before the signatures": (NewFiles, "records"),
-    "after the signatures": (WaitingPaths, "forget"),
+    "after the signatures": (OpenFiles, "forget"),
 }
 
 
