@@ -30,6 +30,7 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree.exclude_rules import NOTHING, ExcludeRules
+from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.redirects import has_followed, is_vacated
 from l2sync.modtree.rights_version import ChangedInPlace, rights
 from l2sync.node.api import (
@@ -396,10 +397,15 @@ class SimDisk:
                 have.update((c.hash, p) for c, p in zip(chunks_of(node.data), pieces_of(node.data), strict=True))
         applied, changed, failed, outcomes = [], [], {}, {}
         order = sorted(targets, key=lambda t: (t.entry.deleted, -len(t.entry.path) if t.entry.deleted else 0))
+        failing = [target for target in order if target.entry.path in self.cannot_apply]
         for target in order:
             entry = target.entry
             if entry.path in self.cannot_apply:
                 failed[entry.path] = self.cannot_apply[entry.path]
+                continue
+            if any(_depends_on(target, other) for other in failing):
+                changed.append(entry.path)
+                outcomes[entry.path] = Outcome.SKIPPED
                 continue
             known = self.index.get(entry.path)
             if not self.privileged and (why := refusal(entry, known)) is not None:
@@ -447,6 +453,13 @@ class SimDisk:
         _, have = self.staged.pop(key, ([], {}))
         if unused := have.keys() - {chunk.hash for entry in used for chunk in entry.chunk_list()}:
             self.reusable.append({digest: have[digest] for digest in unused})
+
+
+def _depends_on(target: Target, other: Target) -> bool:
+    """Whether a target is below a closing, or opens a directory above a removal, as the store checks in a commit."""
+    if covers(other.entry.path, target.entry.path):
+        return other.entry.kind is Kind.DIR and opens(other.entry, other.expected) and not target.entry.deleted
+    return covers(target.entry.path, other.entry.path) and other.entry.deleted and opens(target.expected, target.entry)
 
 
 def _is_unmoved(target: Target, targets: tuple[Target, ...], applied: list[Entry]) -> bool:
