@@ -176,7 +176,7 @@ class Batches:
             batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve, self.threads)
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(admitted, batch.journaled))
-        note_openings(self._index, [one for one in targets.exceptions if one.entry.path not in refused])
+        note_openings(self._index, [target for target in targets.exceptions if target.entry.path not in refused])
         interrupted = self.interrupted.journals
         self.open_files.release(beneath, admitted.paths)
         started = time.time_ns()
@@ -319,8 +319,8 @@ def _without(targets: PackedTargets, paths: Container[TreePath]) -> Iterator[Tar
 
 def _not_noted(entries: PackedEntries, noted: Mapping[TreePath, Noted | bytes]) -> PackedEntries:
     """The entries of a commit that the batch's journal lacks."""
-    known = [one.entry if isinstance(one, Noted) else one for one in map(noted.get, entries.paths)]
-    return entries.select([one != item for one, item in zip(known, entries.items, strict=True)])
+    known = [row.entry if isinstance(row, Noted) else row for row in map(noted.get, entries.paths)]
+    return entries.select([version != item for version, item in zip(known, entries.items, strict=True)])
 
 
 def _label(key: BatchKey) -> str:

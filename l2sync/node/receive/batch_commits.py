@@ -74,7 +74,7 @@ class BatchCommits:
         self._paused: set[str] = set()
         """Trees that were paused when their next commit was due."""
         self._unreported: dict[BatchKey, IncomingBatch] = {}
-        """Staged batches whose origins are told so once the commit queue is short. Meanwhile, those collect changes."""
+        """Staged batches that are reported once the commit queue is short. Meanwhile, their origins collect changes."""
 
     def complete(self, batch: IncomingBatch, now: int) -> None:
         """Nothing is needed from the origin any more: tell it, and commit the batch if its lock has ended."""

@@ -296,8 +296,8 @@ class Applier:
         if rewritten:
             self._take_rewritten(rewritten)
         done = {entry.path for entry, _ in self._records}  # files rely on any other directory, even one without a job
-        directories = (one for one in entries.exceptions if one.kind is Kind.DIR)
-        self._wanted_directories |= {one.path: one for one in directories if one.path not in done}
+        directories = (entry for entry in entries.exceptions if entry.kind is Kind.DIR)
+        self._wanted_directories |= {entry.path: entry for entry in directories if entry.path not in done}
 
     def _take_same_state(self, compared: Comparison, rows: Mapping[TreePath, Row]) -> Comparison:
         """Take the packed files of which only the version is new, as `_make_jobs` would. Returns all other entries."""
