@@ -223,17 +223,17 @@ def losses(
     if seen.has_packed and known:
         pairs = zip(seen.items, before, strict=True)
         seen = seen.unpacking([isinstance(item, bytes) and _may_fall_back(item, old) for item, old in pairs])
-    for one in seen.exceptions:
-        old = tree.get(one.path) if one.path in known else None
-        if one.kind is tombstone:
+    for change in seen.exceptions:
+        old = tree.get(change.path) if change.path in known else None
+        if change.kind is tombstone:
             if old is not None and not old.deleted:
-                gone[one.path] = old
-        elif old is None or (old.deleted and one.path in renamed and parent(one.path) in renamed):
-            fresh.add(one.path)
-        elif fell_back(one, old) and one.path not in restored:
-            older[one.path] = one
+                gone[change.path] = old
+        elif old is None or (old.deleted and change.path in renamed and parent(change.path) in renamed):
+            fresh.add(change.path)
+        elif fell_back(change, old) and change.path not in restored:
+            older[change.path] = change
         elif old.deleted:
-            fresh.add(one.path)
+            fresh.add(change.path)
     is_fresh = [
         old is None or is_deletion(old) if isinstance(item, bytes) else path in fresh
         for item, path, old in zip(seen.items, seen.paths, before, strict=True)
@@ -271,9 +271,15 @@ def undone(tree: ModTree, seen: Sequence[Observation], whole: bool = False) -> s
     show a file that stays to a user whom the directory keeps out now.
     ``whole``: the whole tree is held. Then a file that is back at the path from which it was moved is undone, too.
     """
-    found = {one.path for one in seen if _is_undone(one, tree.get(one.path), whole)}
-    above = directories_above({one.path for one in seen if one.kind is not Kind.DIR and not one.deleted} - found)
-    return found - {one.path for one in seen if one.path in above and opens(one, as_peers_have_it(tree.get(one.path)))}
+    found = {change.path for change in seen if _is_undone(change, tree.get(change.path), whole)}
+    above = directories_above(
+        {change.path for change in seen if change.kind is not Kind.DIR and not change.deleted} - found
+    )
+    return found - {
+        change.path
+        for change in seen
+        if change.path in above and opens(change, as_peers_have_it(tree.get(change.path)))
+    }
 
 
 def _is_undone(seen: Observation, old: Entry | None, whole: bool) -> bool:

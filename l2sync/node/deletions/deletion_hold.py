@@ -81,16 +81,16 @@ class HoldManager(Component):
             if shared.receives_only or not len(shared.tree):
                 return seen  # nothing here is sent to others, so nothing can be lost
             known = shared.local_only.known  # a scan of their directory reports held deletions again and again
-            news = [one for one in seen if not (one.deleted and one.path in known)] if known else seen
+            news = [change for change in seen if not (change.deleted and change.path in known)] if known else seen
             restored = self._kept_deletions.restored(shared)
             lost = losses(shared.tree, news, restored, shared.renamed)
             if (lost.older or lost.vanished) and shared.found:
                 # What passed in an earlier scan may still wait for its version. It is not judged a second time.
-                deleted = {one.path: one.deleted for one in shared.found}
-                news = [one for one in news if not (one.deleted and deleted.get(one.path))]
-                passed = {*restored, *(one.path for one in shared.found if not one.deleted)}
+                deleted = {change.path: change.deleted for change in shared.found}
+                news = [change for change in news if not (change.deleted and deleted.get(change.path))]
+                passed = {*restored, *(change.path for change in shared.found if not change.deleted)}
                 lost = losses(shared.tree, news, passed, shared.renamed)
-            restored.difference_update(one.path for one in (seen if restored else ()))
+            restored.difference_update(change.path for change in (seen if restored else ()))
             guard, older = shared.deletion_guard, lost.older.values()
             if len(older) >= guard.least and not are_copies(shared.tree, older, lost.vanished, guard.least):
                 gone = {} if guard.off(now) else lost.vanished
@@ -128,13 +128,13 @@ class HoldManager(Component):
         Returns the observations that are new and not losses.
         """
         kept, replaced, undoing = [], list[Target](), undone(shared.tree, seen, whole=True)
-        for one in seen:
-            old = shared.tree.get(one.path)
-            if old is not None and one.path in undoing:
-                replaced.append(Target(old, unversioned(one, old)))
+        for change in seen:
+            old = shared.tree.get(change.path)
+            if old is not None and change.path in undoing:
+                replaced.append(Target(old, unversioned(change, old)))
             else:
-                kept.append(one)
-        if entries := [one.expected for one in replaced if one.expected is not None]:
+                kept.append(change)
+        if entries := [target.expected for target in replaced if target.expected is not None]:
             for entry in entries:
                 shared.tree.put(entry)
             shared.changed_at = now

@@ -120,7 +120,7 @@ class DeletionRestore(Component):
         """These paths have no version here now: fetch them from a peer, and report when they are back."""
         known = self._fetched.get(shared.name)
         wanted = set(paths) | (known[1].paths if known is not None else set())
-        self._fetched[shared.name] = len(wanted), _Expected(wanted, lambda one: bool(one and one.version.dots))
+        self._fetched[shared.name] = len(wanted), _Expected(wanted, lambda entry: bool(entry and entry.version.dots))
         self._ask_for(shared, [path for path in wanted if wanted.isdisjoint(ancestors(path))], True, now)
 
     def _ask_for(self, shared: SharedTree, paths: Iterable[TreePath], below: bool, now: int) -> None:
@@ -131,8 +131,8 @@ class DeletionRestore(Component):
     def _ready(self, shared: SharedTree) -> list[tuple[int, int]]:
         """Peers that can give the tree's content, as (node id, session). Those without local changes come first."""
         ready = [(peer, state) for peer, state in self.ctx.sharing(shared) if readiness(state) == TreeReadiness.READY]
-        ready.sort(key=lambda one: (bool(one[1].state & TreeFlag.APART), one[0].id))
-        ready.sort(key=lambda one: not shared.parts.is_covered_by(one[0]))
+        ready.sort(key=lambda member: (bool(member[1].state & TreeFlag.APART), member[0].id))
+        ready.sort(key=lambda member: not shared.parts.is_covered_by(member[0]))
         return [(peer.id, peer.session) for peer, state in ready if not state.state & TreeFlag.RECEIVES]
 
     # --- other nodes ------------------------------------------------------------------------------
@@ -166,7 +166,7 @@ class DeletionRestore(Component):
 
     def forget(self, shared: SharedTree, now: int) -> None:
         """The disk's answers about this tree are dropped from now on, so nobody may wait for them."""
-        for pending in [one for one in self._requests.values() if one.shared is shared]:
+        for pending in [request for request in self._requests.values() if request.shared is shared]:
             del self._requests[pending.request]
             why = "an internal error has ended the restore, see the log of the agent; repeat it in a few seconds"
             self.ctx.emit(Answer(pending.request, False, f"{shared.name}: {why}"))

@@ -79,7 +79,7 @@ class KeptDeletions(Component):
         online = {peer.name for peer in self.ctx.online()}
         peers = self.ctx.cluster.peers.values()
         silent = {peer.name: self.ctx.now - peer.last_seen for peer in peers if peer.name not in online}
-        return (*silent.items(), *((one.node, 0) for one in excluded(self.ctx, shared)))
+        return (*silent.items(), *((peer.node, 0) for peer in excluded(self.ctx, shared)))
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """The disk has restored what it had."""

@@ -107,7 +107,7 @@ def let_go(
     fell back to an older state, too, unless a user wants to ``undo`` that.
     """
     dropped, known = _Dropped(), shared.local_only.known
-    undoing = undone(shared.tree, [one.seen for one in known.values() if one.seen is not None] if undo else ())
+    undoing = undone(shared.tree, [change.seen for change in known.values() if change.seen is not None] if undo else ())
     for path in sorted(paths):
         standing = known.pop(path)
         if standing.kind is not Kind.TOMBSTONE and standing.seen is not None and not shared.receives_only:
@@ -167,7 +167,11 @@ def keep_directories(ctx: Context, shared: SharedTree, replaced: Iterable[Target
     What was in a directory comes from the other nodes. Of the directory itself, they may know only an older version,
     with other rights.
     """
-    still = [one for one in replaced if one.expected is not None and one.expected.kind is one.entry.kind is Kind.DIR]
+    still = [
+        target
+        for target in replaced
+        if target.expected is not None and target.expected.kind is target.entry.kind is Kind.DIR
+    ]
     if still:
         ctx.emit(Commit(shared.name, (ctx.cluster.session, 0), tuple(still)))
 
@@ -193,7 +197,7 @@ class LocalUndo(Component):
         if not paths:
             return False, f"{shared.name} has no local changes at this path"
         ready = [peer for peer, state in self.ctx.sharing(shared) if readiness(state) == TreeReadiness.READY]
-        holders = shared.parts.by_holders(ready, (one.path for one in changes if one.what != "added"))
+        holders = shared.parts.by_holders(ready, (change.path for change in changes if change.what != "added"))
         if unavailable := holders.get(frozenset()):
             what = display_path(unavailable[0]) if ready else shared.name
             return False, f"no other node that has {what} is online: the old content cannot be fetched now"

@@ -80,12 +80,12 @@ class PendingDeletions:
             guard.went(shared.tree, gone, now)
         if not known and not moved and not found:
             return seen
-        moved = {*moved, *(one.path for one in found)}
-        told = [one for one in seen if not shared.local_only.waits(one)]
-        told = [_moved(one.path) if one.deleted and one.path in moved else one for one in told]
+        moved = {*moved, *(change.path for change in found)}
+        told = [change for change in seen if not shared.local_only.waits(change)]
+        told = [_moved(change.path) if change.deleted and change.path in moved else change for change in told]
         told = self._without_ruins(shared, told + found)
-        for one in told:
-            known.pop(one.path, None)
+        for change in told:
+            known.pop(change.path, None)
         if not known and shared.holds.deletions is not None and shared.holds.deletions.loss is None:
             self._bury(shared, now, True)
             self.over(shared, "all files were moved", now)
@@ -105,20 +105,22 @@ class PendingDeletions:
 
         Other nodes still have the deleted files, and would show them in an opened one. Returns the other observations.
         """
-        waits = [one for one in told if one.path in shared.local_only.above and self._goes_with_it(shared, one)]
+        waits = [
+            change for change in told if change.path in shared.local_only.above and self._goes_with_it(shared, change)
+        ]
         shared.local_only.keep(waits)
-        for one in told if shared.local_only.known else ():  # parents come first
-            if not one.deleted and shared.local_only.needs_held_directory(shared.tree, one.path):
-                shared.local_only.keep([one])
+        for change in told if shared.local_only.known else ():  # parents come first
+            if not change.deleted and shared.local_only.needs_held_directory(shared.tree, change.path):
+                shared.local_only.keep([change])
         shared.local_only.keep(links_to(shared.local_only.files(), told))
-        return [one for one in told if not shared.local_only.waits(one)]
+        return [change for change in told if not shared.local_only.waits(change)]
 
-    def _goes_with_it(self, shared: SharedTree, one: Observation) -> bool:
-        if one.kind is Kind.DIR:
-            old = shared.tree.get(one.path)
-            is_touched = old is not None and old.kind is Kind.DIR and only_time(one, old)
-            return is_touched or opens(as_peers_have_it(old), one)
-        return any(path != one.path and covers(one.path, path) for path in shared.local_only.known)
+    def _goes_with_it(self, shared: SharedTree, change: Observation) -> bool:
+        if change.kind is Kind.DIR:
+            old = shared.tree.get(change.path)
+            is_touched = old is not None and old.kind is Kind.DIR and only_time(change, old)
+            return is_touched or opens(as_peers_have_it(old), change)
+        return any(path != change.path and covers(change.path, path) for path in shared.local_only.known)
 
     def _under_way(self, shared: SharedTree, now: int) -> bool:
         """Whether one more loss belongs to a deletion that waits already."""

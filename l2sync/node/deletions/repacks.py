@@ -82,12 +82,12 @@ class Repacks:
         seen = PackedObservations.of(seen)
         if seen.has_packed:
             seen = seen.unpacking([path in packs or _PACK(path[path.rfind(b"/") + 1 :]) for path in seen.paths])
-        for one in seen.exceptions:
-            if one.size < _MIN_SIZE or one.kind is not Kind.FILE:
+        for change in seen.exceptions:
+            if change.size < _MIN_SIZE or change.kind is not Kind.FILE:
                 if packs:
-                    packs.pop(one.path, None)
-            elif match := _PACK(name(one.path)):
-                found |= self._note_pack(one, match.lastgroup, tree.get(one.path), now)
+                    packs.pop(change.path, None)
+            elif match := _PACK(name(change.path)):
+                found |= self._note_pack(change, match.lastgroup, tree.get(change.path), now)
         return found
 
     def _note_pack(self, seen: Observation, kind: str | None, old: Entry | None, now: int) -> bool:

@@ -45,7 +45,7 @@ def superseding_entries(shared: SharedTree, entries: Iterable[Entry]) -> list[En
     authors = zip(deleted, inspect_entries(packed_at(shared.tree, deleted))[3], strict=True)
     found = {path for path, author in authors if author is None or host_of(author) != author}
     known = listed.unpacking_at(found).exceptions  # the others meet nothing, or a file that they can't make obsolete
-    candidates = known if is_new else (one for one in known if as_written(one).deleted)
+    candidates = known if is_new else (entry for entry in known if as_written(entry).deleted)
     pairs = ((shared.tree.get(theirs.path), theirs) for theirs in candidates)
     return [theirs for mine, theirs in pairs if mine is not None and _goes_aside(shared, mine, theirs)]
 
@@ -60,7 +60,7 @@ def _goes_aside(shared: SharedTree, mine: Entry, theirs: Entry) -> bool:
     if _defers(shared, mine):
         return is_obsolete(mine, theirs)
     if mine.kind is Kind.DIR and _has_lost_state(shared) and not theirs.found and is_obsolete(mine, theirs):
-        return all(one.deleted or is_found_here(shared, one) for one in shared.tree.entries(mine.path))
+        return all(entry.deleted or is_found_here(shared, entry) for entry in shared.tree.entries(mine.path))
     # On every host that has it: the finder may be gone, or have lost its state.
     return mine.kind is not Kind.DIR and is_revoked(mine, theirs)
 

@@ -102,8 +102,10 @@ class TreeJoin(Component):
         if shared.first_merge is None or self.ctx.awaits_trees():
             return
         members = self._members(shared)
-        groups = {one.session: (state.digest, shared.parts.excluded_by(one).text) for one, state in members}
-        group = next((groups[one.session] for one, state in members if one.id == peer and _is_ready(state)), None)
+        groups = {member.session: (state.digest, shared.parts.excluded_by(member).text) for member, state in members}
+        group = next(
+            (groups[member.session] for member, state in members if member.id == peer and _is_ready(state)), None
+        )
         if group is not None:
             alike = frozenset(session for session in groups if groups[session] == group)
             for holders, some in self._by_holders(shared, paths).items():
@@ -113,7 +115,7 @@ class TreeJoin(Component):
         """The paths, by the sessions of the members that have to answer for them."""
         # A paused member may stay so for days. One that scans will answer soon.
         awaited = (TreeReadiness.READY, TreeReadiness.SCANNING)
-        members = (one for one, state in self._members(shared) if readiness(state) in awaited)
+        members = (member for member, state in self._members(shared) if readiness(state) in awaited)
         return shared.parts.by_holders(members, paths)
 
     def _equals_a_member(self, shared: SharedTree) -> bool:
@@ -137,8 +139,8 @@ class TreeJoin(Component):
 
     def _stamp(self, shared: SharedTree, paths: list[TreePath]) -> None:
         """Stamp the entries that are about to be sent, since a member that is away may have deleted their paths."""
-        found = (one for one in map(shared.tree.get, paths) if one and is_found_here(shared, one))
-        entries = tuple(stamped(one, self.ctx.day(self.ctx.now)) for one in found)
+        found = (entry for entry in map(shared.tree.get, paths) if entry and is_found_here(shared, entry))
+        entries = tuple(stamped(entry, self.ctx.day(self.ctx.now)) for entry in found)
         for entry in entries:
             shared.tree.put(entry)
         if entries:
@@ -228,7 +230,7 @@ class TreeJoin(Component):
         trees = [shared for shared in self.ctx.trees.values() if shared.first_merge is not None]
         if not trees or self.ctx.awaits_trees():  # that may take long, and the node's own pings wake it meanwhile
             return None
-        return earliest(self._progress[one].check_at for one in trees if _is_comparing(one))
+        return earliest(self._progress[shared].check_at for shared in trees if _is_comparing(shared))
 
     def _members(self, shared: SharedTree) -> list[tuple[Peer, TreeState]]:
         """The online peers that sync the tree, and are not joining it."""

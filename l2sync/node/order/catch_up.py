@@ -102,7 +102,7 @@ class CatchUp(Component):
                 continue
             for session in list(shared.caught_up.deferred):
                 peer = self.ctx.cluster.cluster_state.sessions.get(session)
-                if peer is not None and not peer.pinged and any(peer is one for one in self.ctx.online()):
+                if peer is not None and not peer.pinged and any(peer is other for other in self.ctx.online()):
                     continue
                 if peer is not None and self._can_help(shared, peer):
                     self._ask(shared, peer, now)
@@ -111,7 +111,7 @@ class CatchUp(Component):
                     self._comparisons[shared].pop(session, None)
 
     def _can_help(self, shared: SharedTree, peer: Peer) -> bool:
-        return self.ctx.supports(peer, Feature.CATCH_UP) and any(one is peer for one, _ in self.ctx.sharing(shared))
+        return self.ctx.supports(peer, Feature.CATCH_UP) and any(other is peer for other, _ in self.ctx.sharing(shared))
 
     def _receiving(self, shared: SharedTree, peer: Peer) -> bool:
         """Whether much content is on its way that peers have committed. A comparison would have it sent again.

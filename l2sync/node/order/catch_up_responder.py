@@ -59,10 +59,14 @@ class CatchUpResponder(Component):
 
     def compare(self, peer: int, shared: SharedTree, request: Compare, now: int) -> None:
         """A peer has sent pieces of its tree. Raises InvalidPath, RemoteError."""
-        if len(request.pieces) > PIECES_PER_REQUEST or any(len(one.names) > _MAX_NAMES for one in request.pieces):
+        if len(request.pieces) > PIECES_PER_REQUEST or any(len(piece.names) > _MAX_NAMES for piece in request.pieces):
             raise RemoteError("malformed", "too much to compare")
         comparisons = self._comparisons[shared]
-        ready = shared.paused is None and shared.scanned and any(one.id == peer for one, _ in self.ctx.sharing(shared))
+        ready = (
+            shared.paused is None
+            and shared.scanned
+            and any(member.id == peer for member, _ in self.ctx.sharing(shared))
+        )
         # A joining tree withholds entries, so it can't promise that the peer has all that its pointers follow.
         if not ready or shared.joining or not (request.first or peer in comparisons):
             self.ctx.send_about(shared, Compared(request.number, Outcome.REFUSED, 0, ()), now, peer)
@@ -72,12 +76,15 @@ class CatchUpResponder(Component):
         view = shared.parts.view(self.ctx.cluster.peers[peer])
         found = [view.differences(piece, listed=False) for piece in pieces]
         # Not left to the peer: one of 0.2.0 would ask for the same place again.
-        deeper = narrowed((place for one in found for place in one.deeper), {(one.path, one.prefix) for one in pieces})
+        deeper = narrowed(
+            (place for difference in found for place in difference.deeper),
+            {(piece.path, piece.prefix) for piece in pieces},
+        )
         comparison = comparisons[peer] = _Comparison(now, request, deeper, _below(view, found))
         if shared.unsent.pointers.replay is None:
             shared.unsent.pointers.replay = set()
-        for one in found:
-            self._offer(shared, one.offer, set(one.offer) - {path for path, _ in one.ask}, now)
+        for difference in found:
+            self._offer(shared, difference.offer, set(difference.offer) - {path for path, _ in difference.ask}, now)
         self._go_on(peer, shared, comparison, now)
 
     def _go_on(self, peer: int, shared: SharedTree, comparison: _Comparison, now: int) -> None:
@@ -143,7 +150,7 @@ class CatchUpResponder(Component):
     def next_deadline(self) -> int | None:
         """When a list can go on (ns); None if none can."""
         for shared in self.ctx.trees.values():
-            if any(one.request is not None for one in self._comparisons[shared].values()) and _has_room(shared):
+            if any(other.request is not None for other in self._comparisons[shared].values()) and _has_room(shared):
                 return self.ctx.timed_at
         return None
 
@@ -154,7 +161,7 @@ def _has_room(shared: SharedTree) -> bool:
 
 def _below(tree: ModTree, found: list[Differences]) -> Iterator[TreePath]:
     """All paths with an entry in the subtrees that a peer lacks, parents first. The tree may change meanwhile."""
-    waiting = [path for one in found for path in one.lacking]
+    waiting = [path for difference in found for path in difference.lacking]
     while waiting:
         path = waiting.pop()
         if path in tree:

@@ -37,8 +37,10 @@ class CaughtUp:
     def defer(self, peer: Peer, batch: int, now: int) -> None:
         """Pointers of this batch were not taken. Until a catch-up, only peers that relay them may send later ones."""
         # Expired comparisons are repeated at once. Else two peers with backlogs would defer each other's replays.
-        self.deferred |= {one: 0 for one, since in self._since.items() if 0 < since[2] <= now}
-        self._since = {one: since for one, since in self._since.items() if one != peer.session and now < since[2]}
+        self.deferred |= {session: 0 for session, since in self._since.items() if 0 < since[2] <= now}
+        self._since = {
+            session: since for session, since in self._since.items() if session != peer.session and now < since[2]
+        }
         self.deferred[peer.session], self.missed_at = max(batch, self.deferred.get(peer.session, 0)), now
 
     def missed(self, now: int) -> None:

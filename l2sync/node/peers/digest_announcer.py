@@ -97,7 +97,9 @@ class DigestAnnouncer(Component):
             if shared.setup.exclude:
                 states += pattern_states(states[at], shared.setup.exclude.text)
                 states[at] = replace(states[at], state=TreeReadiness.PAUSED)
-        projections = [one for shared in self.ctx.trees.values() for one in shared.parts.announcements(partial)]
+        projections = [
+            projection for shared in self.ctx.trees.values() for projection in shared.parts.announcements(partial)
+        ]
         states += projections[:_MAX_PROJECTIONS]
         if self.ctx.features:
             states.append(with_settings_digest(features_state(self.ctx.features), self.ctx.settings_digest))

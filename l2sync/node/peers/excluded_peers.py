@@ -83,7 +83,7 @@ def _mismatch(ctx: Context, peer: Peer, shared: SharedTree, theirs: TreeOption) 
         return f"{ctx.name} has exclude, which the agent on {peer.name} is too old for; upgrade l2sync on {peer.name}"
     if not (differing := [option for option in _SETTINGS if option & (ours ^ theirs)]):
         return f"{peer.name} has an option that the agent on {ctx.name} doesn't know; upgrade l2sync on {ctx.name}"
-    here, there = (" and ".join(_SETTINGS[one][one in side] for one in differing) for side in (ours, theirs))
+    here, there = (" and ".join(_SETTINGS[option][option in side] for option in differing) for side in (ours, theirs))
     if Feature.TREE_OPTIONS not in features_in(peer.trees):
         remedy = f"upgrade it and set that there, or remove it on {ctx.name}"
         return f"{ctx.name} has {here}, which the agent on {peer.name} is too old for; {remedy}"

@@ -21,18 +21,20 @@ MIN_GROUP = 3
 def group_of(first: IncomingBatch, ready: Sequence[IncomingBatch]) -> list[IncomingBatch]:
     """The batches that can be committed with ``first``. ``ready``: those that could be committed next, in order."""
     group, files, closed = list[IncomingBatch](), dict[TreePath, Entry](), dict[TreePath, Entry]()
-    for batch in (first, *(one for one in ready if one is not first and one.key[0] == first.key[0])):
+    for batch in (first, *(other for other in ready if other is not first and other.key[0] == first.key[0])):
         if not _has_only_files(batch) or (batch is first and batch.content is not ContentState.IN_MEMORY):
             break
-        if any(closed.get(one.path, one) != one for one in batch.closed):
+        if any(closed.get(entry.path, entry) != entry for entry in batch.closed):
             break
-        older = ((files[one.path], one) for one in batch.relevant.unpacking_at(files).exceptions if one.path in files)
+        older = (
+            (files[entry.path], entry) for entry in batch.relevant.unpacking_at(files).exceptions if entry.path in files
+        )
         if any(old != new and old.version.compare(new.version) is not Order.BEFORE for old, new in older):
             break
         if batch.content is ContentState.IN_MEMORY:
             group.append(batch)
-            files.update((one.path, one) for one in batch.relevant)
-            closed.update((one.path, one) for one in batch.closed)
+            files.update((entry.path, entry) for entry in batch.relevant)
+            closed.update((entry.path, entry) for entry in batch.closed)
     return group[1:] if len(group) >= MIN_GROUP else []
 
 
@@ -48,9 +50,9 @@ def absorb(first: IncomingBatch, others: Sequence[IncomingBatch]) -> None:
     """Give ``first`` the newest version of each path in the group, with its content."""
     group = first, *others
     content = {batch.chunks[index]: data for batch in group for index, data in batch.unstored}
-    first.group = {batch.number: frozenset(one.path for one in batch.relevant) for batch in group}
-    first.relevant = PackedEntries.of({one.path: one for batch in group for one in batch.relevant}.values())
-    first.closed = tuple({one.path: one for batch in group for one in batch.closed}.values())
+    first.group = {batch.number: frozenset(entry.path for entry in batch.relevant) for batch in group}
+    first.relevant = PackedEntries.of({entry.path: entry for batch in group for entry in batch.relevant}.values())
+    first.closed = tuple({entry.path: entry for batch in group for entry in batch.closed}.values())
     first.maybe_missed = any(batch.maybe_missed for batch in group)
     first.table = chunk_table(first.relevant)
     first.chunks = tuple(first.table.chunks)

@@ -148,7 +148,7 @@ class IncomingBatch:
     def needs_rename_in(self, other: IncomingBatch) -> bool:
         """Whether this batch would make a directory that the other brings as a pointer."""
         own = {entry.path for entry in self.relevant.exceptions if entry.kind is Kind.DIR}
-        renamed = (one.path for one in other.relevant.exceptions if one.kind is Kind.DIR and one.is_pointer)
+        renamed = (entry.path for entry in other.relevant.exceptions if entry.kind is Kind.DIR and entry.is_pointer)
         standing = map(self.shared.tree.get, own.intersection(renamed) if own else ())
         return any(mine is None or mine.kind is not Kind.DIR for mine in standing)
 

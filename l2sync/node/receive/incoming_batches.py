@@ -61,7 +61,9 @@ class IncomingBatches(Component):
         """The keys of this tree's batches, but for those that have long waited for a lock. That may take hours."""
         batches = (batch for batch in self.batches.values() if batch.shared is shared)
         limit = now - self.ctx.settings.stage_timeout
-        return frozenset(one.key for one in batches if one.released or not one.staged or one.progress_at > limit)
+        return frozenset(
+            batch.key for batch in batches if batch.released or not batch.staged or batch.progress_at > limit
+        )
 
     def pending(self, shared: SharedTree) -> int:
         """The number of entries in this tree's incoming batches."""
@@ -188,8 +190,8 @@ class IncomingBatches(Component):
     def released(self, session: int, number: int, commit: bool, now: int) -> None:
         """The origin has ended a batch's lock: commit the batch, or drop it. Number 0: all batches of that session."""
         keys = [(session, number)] if number else [k for k in self.batches if k[0] == session]
-        for one in keys:
-            batch = self.batches.get(one)
+        for key in keys:
+            batch = self.batches.get(key)
             if batch is None or batch.released:
                 continue
             if not commit or batch.content is ContentState.LISTING:

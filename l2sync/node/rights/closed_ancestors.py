@@ -29,15 +29,22 @@ def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry
     """
     entries = PackedEntries.of(entries)
     above = directories_above(entries.alive().paths)
-    found = map(shared.tree.get, sorted(above.difference(one.path for one in entries.exceptions if one.kind is _DIR)))
-    closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)
-    return [replace(one, version=VersionVector(), dot=(0, 0)) if shared.withholds(one.path) else one for one in closed]
+    found = map(
+        shared.tree.get, sorted(above.difference(entry.path for entry in entries.exceptions if entry.kind is _DIR))
+    )
+    closed = (entry for entry in found if entry is not None and is_closed(entry) and entry.version.dots)
+    return [
+        replace(entry, version=VersionVector(), dot=(0, 0)) if shared.withholds(entry.path) else entry
+        for entry in closed
+    ]
 
 
 def keep_closed(plan: MergePlan, closed: Iterable[Entry]) -> None:
     """A closed directory of the sender or of this node keeps its rights if it lingers in place of a file."""
-    theirs = {one.path: one for one in closed if one.version.dots and not is_provisional(one)}
-    for path in theirs.keys() | {path for path, one in plan.targets.items() if one.kind is _DIR and not plan.yields}:
+    theirs = {entry.path: entry for entry in closed if entry.version.dots and not is_provisional(entry)}
+    for path in theirs.keys() | {
+        path for path, entry in plan.targets.items() if entry.kind is _DIR and not plan.yields
+    }:
         entry, known, mine = plan.view(path), theirs.get(path), plan.standing(path)
         if known is None or (mine is not None and mine.kind is _DIR and lacks_closing(known, mine)):
             known = mine

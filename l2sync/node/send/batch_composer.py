@@ -102,7 +102,7 @@ class BatchComposer:
             for path, reason in left_out.items():
                 shared.path_failures.cannot_tell(path, reason, now)
             if entries := entries.without(left_out):
-                by_path = {entry.path: one for entry, one in some}
+                by_path = {entry.path: encoded for entry, encoded in some}
                 packed = [item if isinstance(item, bytes) else by_path[item.path] for item in entries.items]
                 return self._batch_of(shared, entries, packed, over, fresh, lane)
         return None
@@ -127,7 +127,7 @@ class BatchComposer:
             pointers.sent(entries)
         elif before:
             pointers.blockers.difference_update(entries.paths)
-        packed += [one for _, one in tellable(closed_ancestors(shared, entries))[0]]
+        packed += [encoded for _, encoded in tellable(closed_ancestors(shared, entries))[0]]
         return NextBatch(entries, packed, paths, fresh, lane, len(pointers.blockers) < before)
 
     def _next_lane(self, shared: SharedTree, now: int) -> Lane | None:
@@ -183,12 +183,14 @@ class BatchComposer:
         paths.update(path for path in above if path in unsent.named or unsent.walk)
         entries = [entry for path in sorted(paths) if (entry := shared.tree.get(path)) is not None]
         entries = [
-            one for one in entries if one.kind is Kind.DIR or (one.path in unsent.named and one.path not in above)
+            entry
+            for entry in entries
+            if entry.kind is Kind.DIR or (entry.path in unsent.named and entry.path not in above)
         ]
         for entry in entries:
             unsent.named.pop(entry.path, None)
-        entries = [one for one in entries if one.kind is Kind.DIR or not _intercept(shared, one, True)]
-        return [one for one in entries if not shared.path_failures.withholds(one)], True
+        entries = [entry for entry in entries if entry.kind is Kind.DIR or not _intercept(shared, entry, True)]
+        return [entry for entry in entries if not shared.path_failures.withholds(entry)], True
 
     # --- pointers ---------------------------------------------------------------------------------
 
@@ -207,7 +209,9 @@ class BatchComposer:
             pointers.copies.clear()
         if pointers.maybe_missed:
             paths, pointers.maybe_missed = sorted(pointers.maybe_missed), set()
-            shared.offer((path for path in paths if (one := shared.tree.get(path)) and not one.deleted), self.ctx.now)
+            shared.offer(
+                (path for path in paths if (entry := shared.tree.get(path)) and not entry.deleted), self.ctx.now
+            )
         ordered = {path: pointers.waiting[path] for path in paths_in_order(shared.tree, pointers.waiting)}
         pointers.waiting = {}
         pointers.blockers = {path for paths in self._behind_locks[shared].values() for path in paths}
@@ -338,15 +342,17 @@ class BatchComposer:
         sent = self.ctx.cluster.lock_manager.sent_by_peers(shared.name_tag) if len(entries) <= MAX_URGENT else {}
         if not ((unsent := shared.unsent).put_back or sent):
             return entries
-        due = {one.path for one in entries if unsent.put_back.pop(one.path, None) not in (None, sent.get(one.path))}
-        files = [one for one in entries if one.kind is Kind.FILE]
-        free = (one.path for one in files if not (one.link_group or shared.tree.has_children(one.path)))
+        due = {
+            entry.path for entry in entries if unsent.put_back.pop(entry.path, None) not in (None, sent.get(entry.path))
+        }
+        files = [entry for entry in entries if entry.kind is Kind.FILE]
+        free = (entry.path for entry in files if not (entry.link_group or shared.tree.has_children(entry.path)))
         if len(later := {path: sent[path] for path in free if path in sent and path not in due}) == len(files):
             return entries
         unsent.put_back |= later
         unsent.named |= dict.fromkeys(later, True)
         unsent.urgent.update(later if lane is Lane.EXPRESS else ())
-        return [one for one in entries if one.path not in later]
+        return [entry for entry in entries if entry.path not in later]
 
     def _split_by_lock(
         self, shared: SharedTree, entries: Sequence[Entry], fresh: bool
@@ -358,7 +364,9 @@ class BatchComposer:
         """
         if not (users := self.ctx.cluster.lock_manager.users(shared.name_tag)):
             return entries, None
-        locked = {one.path: _lock_over(users, one) for one in entries if one.deleted or one.kind is not Kind.DIR}
+        locked = {
+            entry.path: _lock_over(users, entry) for entry in entries if entry.deleted or entry.kind is not Kind.DIR
+        }
         if not locked:
             return entries, None
         # The last path decides: deletions in a directory are sent before the deletion of the directory.

@@ -107,7 +107,7 @@ class BatchPacing:
     def needs_two_passes(self, batch: OutgoingBatch, size: int) -> bool:
         """Whether near receivers would wait longer than ``remote_wait`` for the ``size`` bytes of a new batch."""
         cluster, settings = self.ctx.cluster, self.ctx.settings
-        ahead = sum(one.current_pass is not Pass.ONLY and not one.served for one in self._batches.values())
+        ahead = sum(other.current_pass is not Pass.ONLY and not other.served for other in self._batches.values())
         return (
             0 < len(batch.far) < len(batch.audience)
             and size > self.far.carries(settings.remote_wait)
@@ -142,7 +142,7 @@ class BatchPacing:
         if not (cluster.cluster_state.underlay.chains_bulk or self.receivers.avoids_multicast(batch, now)):
             return []
         # One chain serves all batches. A change for each would misdirect the frames that are on their way.
-        under_way = [one for one in self._batches.values() if one.is_bulk and not one.batch_sender.finished]
+        under_way = [other for other in self._batches.values() if other.is_bulk and not other.batch_sender.finished]
         receivers = batch.receivers().union(*(other.receivers() for other in under_way if not other.slow_receivers))
         wanting, first = batch.batch_sender.active_peers, self.receivers.rates.cleared
         return cluster.relay_chain.route_bulk(receivers, wanting, now, first)
@@ -170,11 +170,11 @@ class BatchPacing:
         small, large = list[OutgoingBatch](), list[OutgoingBatch]()
         for batch in self._batches.values():
             (small if self.is_small(batch) else large).append(batch)
-        for batch in sorted(small, key=lambda one: one.batch_sender.left):
+        for batch in sorted(small, key=lambda queued: queued.batch_sender.left):
             yield batch, True
         for_slow = [batch for batch in large if batch.slow_receivers]
         for_others = (batch for batch in large if not batch.slow_receivers)
-        for batch in sorted(for_others, key=lambda one: one.released or one.current_pass is Pass.FAR):
+        for batch in sorted(for_others, key=lambda queued: queued.released or queued.current_pass is Pass.FAR):
             beside = batch.current_pass is Pass.NEAR and not self._limited
             yield batch, beside not in taken
             if batch.batch_sender.unsent:
@@ -194,9 +194,11 @@ class BatchPacing:
         if self.is_small(batch):
             return True
         if batch.slow_receivers:
-            earlier = takewhile(lambda one: one is not batch, self._batches.values())
+            earlier = takewhile(lambda other: other is not batch, self._batches.values())
             return all(self.is_small(other) for other in earlier if other.slow_receivers & batch.slow_receivers)
         if batch.current_pass is not Pass.FAR:
             return True
-        waiting = (one for one in self._batches.values() if one.current_pass is Pass.FAR and one.batch_sender.unsent)
-        return sum(one.number < batch.number for one in waiting) < _READING
+        waiting = (
+            other for other in self._batches.values() if other.current_pass is Pass.FAR and other.batch_sender.unsent
+        )
+        return sum(other.number < batch.number for other in waiting) < _READING

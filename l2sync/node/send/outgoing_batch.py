@@ -387,7 +387,9 @@ class OutgoingBatch:
         return [peer for peer in self._served_now() if now - self._silent_since(peer) >= timeout]
 
     def _served_now(self) -> list[int]:
-        return [one for one, state in self.audience.items() if state in _AWAITED and not self.waits_for_its_pass(one)]
+        return [
+            peer for peer, state in self.audience.items() if state in _AWAITED and not self.waits_for_its_pass(peer)
+        ]
 
     def ready(self) -> bool:
         """Whether to commit: the lock is granted, and every receiver has staged the batch or was left behind."""

@@ -233,10 +233,10 @@ class OutgoingBatches(Component):
         if (known := self.ctx.cluster.peers.get(peer)) is None or batch.was_reissued:
             return
         batch.witnessed |= note_reply(self.ctx, batch.shared, known, batch.last_write[1], batch.witnessed)
-        for one in self.batches.values():
-            if one.provisional and not one.was_reissued:
-                one.provisional = one.shared.write_counter.final < one.last_write[1]
-                self.pacing.regroup(one, self.ctx.now)
+        for other in self.batches.values():
+            if other.provisional and not other.was_reissued:
+                other.provisional = other.shared.write_counter.final < other.last_write[1]
+                self.pacing.regroup(other, self.ctx.now)
 
     def cluster_reported(self, event: Event, now: int) -> None:
         """A lock was granted, or a receiver has come or gone."""
@@ -343,7 +343,7 @@ class OutgoingBatches(Component):
             batch.enter(OfferState.RELEASED)
             batch.released_at = self.released_at[batch.shared.name] = now
             self.ctx.cluster.unlock(batch.number, True, now)
-            served = [one for one in self.batches.values() if one.released and one.served]
+            served = [batch for batch in self.batches.values() if batch.released and batch.served]
             for oldest in served[:-_MOST_SERVED]:
                 self._end(oldest)
         if batch.released and batch.over(now, self.ctx.settings.late_timeout):
@@ -352,8 +352,11 @@ class OutgoingBatches(Component):
     def _follows_another(self, batch: OutgoingBatch) -> bool:
         """Whether this is a batch of pointers, and an earlier one is uncommitted."""
         return batch.lane is Lane.POINTERS and any(
-            one.lane is Lane.POINTERS and one.shared is batch.shared and one.number < batch.number and not one.released
-            for one in self.batches.values()
+            other.lane is Lane.POINTERS
+            and other.shared is batch.shared
+            and other.number < batch.number
+            and not other.released
+            for other in self.batches.values()
         )
 
     def _unlocked(self, batch: OutgoingBatch) -> None:

@@ -43,7 +43,7 @@ def choose_pointers(
     for path in skipped:
         del group[path]
     # A later write in a renamed directory has moved that to the next group. Its content needs it now.
-    for path in directories_above({path for path, one in taken.items() if not one.deleted}):
+    for path in directories_above({path for path, entry in taken.items() if not entry.deleted}):
         entry = shared.tree.get(path) if path in shared.unsent.pointers.waiting else None
         if entry is not None and entry.kind is Kind.DIR and not shared.path_failures.withholds(entry):
             taken[path] = entry

@@ -49,8 +49,8 @@ class RefusedPaths:
                     self._withdrawn.pop((batch.shared.name, path), None)
         sent = {bytes(entry.path): entry for entry in batch.entries} if message.failed else {}
         for raw, reason in message.failed:
-            if (one := sent.get(raw)) is not None and len(known) < _MOST_REFUSED:
-                known[batch.shared.name, one.path] = _Refusal(reason, one.version)
+            if (entry := sent.get(raw)) is not None and len(known) < _MOST_REFUSED:
+                known[batch.shared.name, entry.path] = _Refusal(reason, entry.version)
 
     def of(self, shared: SharedTree, peer: int) -> dict[TreePath, str]:
         """The paths of a tree that a peer could not put in place, with its reasons. There may be more than these."""

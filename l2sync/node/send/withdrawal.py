@@ -54,7 +54,7 @@ def hold_pointers(batch: OutgoingBatch, paths: Collection[TreePath], now: int) -
     if not paths or batch.released:
         return False
     pointers = batch.shared.unsent.pointers
-    pointers.follow_successors((one for one in batch.entries if one.path in paths), now + _SUCCESSOR)
+    pointers.follow_successors((entry for entry in batch.entries if entry.path in paths), now + _SUCCESSOR)
     if batch.holds_up_pointers:
         pointers.regroup()
     return any(entry.is_pointer and entry.kind in (EntryKind.LINK, EntryKind.DIR) for entry in batch.entries)
