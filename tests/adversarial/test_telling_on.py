@@ -36,7 +36,7 @@ from l2sync.modtree import (
     unpack_entry,
 )
 from l2sync.node.send.batch_locks import lock_paths
-from l2sync.node.send.batch_packing import pieces, tellable
+from l2sync.node.send.batch_packing import pack_sendable, pieces
 from l2sync.node.tree.merge_plan import make_plan
 from tests.rig.world import SECOND
 
@@ -82,7 +82,7 @@ def largest(more: int = 0) -> Entry:
 
 def told(entries: list[Entry]) -> Iterator[Entry]:
     """These, as another node takes them; each is told, and in messages that everybody unpacks."""
-    some, left_out = tellable(entries)
+    some, left_out = pack_sendable(entries)
     assert not left_out
     for _, _, run in pieces([packed for _, packed in some]):
         message = unpack_updtree(Updtree.parse(pack_updtree(7, 1, Entries(True, 0, run))))

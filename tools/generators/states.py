@@ -72,9 +72,9 @@ EVENTS = {
         ("RELEASED", "OVER"): "all have committed, or those left behind have had their time",
     },
     "Receiver of a batch": {
-        ("TOLD", "WANTING"): "it asks for data, or reports losses",
-        ("TOLD", "LATE"): "it is silent for too long",
-        ("TOLD", "STAGED"): "it has all content",
+        ("ANNOUNCED", "WANTING"): "it asks for data, or reports losses",
+        ("ANNOUNCED", "LATE"): "it is silent for too long",
+        ("ANNOUNCED", "STAGED"): "it has all content",
         ("WANTING", "LATE"): "it is too slow",
         ("WANTING", "STAGED"): "it has all content",
         ("LATE", "STAGED"): "it has all content after all",

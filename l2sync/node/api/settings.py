@@ -51,11 +51,11 @@ class JoinRecord(NamedTuple):
 class KeptBack(NamedTuple):
     """Deletions that are held for a user's decision.
 
-    ``told`` others belong to the same mass deletion and were announced before the rest was held. ``of``: how many
+    ``sent`` others belong to the same mass deletion and were announced before the rest was held. ``of``: how many
     entries the tree had. ``since``: when the deletion began, in seconds since 1970.
     """
 
-    told: int
+    sent: int
     of: int
     since: int
 

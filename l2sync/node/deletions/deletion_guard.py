@@ -44,7 +44,7 @@ _NAMED = 3
 class Loss:
     """A loss that is too large: ``gone`` of ``of`` entries have vanished or fallen back to older versions.
 
-    ``percent``: the share that may go. ``older``: how many only fell back. ``told``: how many of them were sent to the
+    ``percent``: the share that may go. ``older``: how many only fell back. ``sent``: how many of them were sent to the
     other nodes already. ``tops``: the number of topmost paths.
     """
 
@@ -55,16 +55,16 @@ class Loss:
     """The topmost paths that take most entries with them, each with that number, largest first."""
     tops: int
     older: int = 0
-    told: int = 0
+    sent: int = 0
     begun: int = 0
     """When the first of them vanished (ns), if the guard has seen that."""
 
     @property
     def which(self) -> str:
         """The paths in words."""
-        told = [display_path(path) + (f" ({count:,} entries)" if count > 1 else "") for path, count in self.named]
-        more = self.tops - len(told)
-        return ", ".join(told) + (f" and {more:,} more" if more > 0 else "")
+        names = [display_path(path) + (f" ({count:,} entries)" if count > 1 else "") for path, count in self.named]
+        more = self.tops - len(names)
+        return ", ".join(names) + (f" and {more:,} more" if more > 0 else "")
 
     def __str__(self) -> str:
         share = min(100, -(-100 * self.gone // max(1, self.of)))
@@ -142,8 +142,8 @@ class DeletionGuard:
         first = next((change for change, count in reversed(counts) if self._too_much(count, change.size)), None)
         if first is None:
             return None
-        told = next(len(cohort - set(gone)) for change, cohort in self.window.cohorts(lost) if change is first)
-        return self._loss(gone, first.size, told, begun=first.at)
+        sent = next(len(cohort - set(gone)) for change, cohort in self.window.cohorts(lost) if change is first)
+        return self._loss(gone, first.size, sent, begun=first.at)
 
     def _beginning(self, tree: ModTree, gone: Collection[TreePath]) -> int | None:
         """When the first old name vanished, or the current run of losses began (ns). None: enough old names stay."""
@@ -166,11 +166,11 @@ class DeletionGuard:
                     lost.remove(path)
         return lost
 
-    def again(self, tree: ModTree, told: int, of: int, gone: Collection[TreePath], standing: int) -> Loss | None:
-        """Judge a held loss again. None: it is no longer too large. ``standing``: those of ``told`` still gone."""
+    def again(self, tree: ModTree, sent: int, of: int, gone: Collection[TreePath], standing: int) -> Loss | None:
+        """Judge a held loss again. None: it is no longer too large. ``standing``: those of ``sent`` still gone."""
         unpacked = self.repacks.unpacked(tree, gone)
-        is_held = bool(unpacked) and self._too_much(told + len(unpacked), of)  # ``standing`` rests on the wall clock
-        return self._loss(gone, of, min(told, standing)) if is_held else None
+        is_held = bool(unpacked) and self._too_much(sent + len(unpacked), of)  # ``standing`` rests on the wall clock
+        return self._loss(gone, of, min(sent, standing)) if is_held else None
 
     def judge_scan(self, tree: ModTree, gone: Mapping[TreePath, Entry], older: Collection[Observation]) -> Loss | None:
         """Judge one scan that may show an earlier state, without the work files that were renamed onto older ones."""
@@ -180,10 +180,10 @@ class DeletionGuard:
         is_held = self._too_much(len(self.repacks.unpacked(tree, lost)), of)
         return self._loss(lost, of, 0, len(older)) if is_held else None
 
-    def _loss(self, gone: Collection[TreePath], of: int, told: int, older: int = 0, begun: int = 0) -> Loss:
+    def _loss(self, gone: Collection[TreePath], of: int, sent: int, older: int = 0, begun: int = 0) -> Loss:
         """Describe a loss. It counts all that is missing, spared or not, because a decision applies to all of it."""
-        named, count = _topmost(gone), told + len(gone)
-        return Loss(count, max(of, count), self.percent, tuple(named[:_NAMED]), len(named), older, told, begun)
+        named, count = _topmost(gone), sent + len(gone)
+        return Loss(count, max(of, count), self.percent, tuple(named[:_NAMED]), len(named), older, sent, begun)
 
     def may_become_too_much(self, gone: Collection[TreePath], lasted: int) -> bool:
         """Whether a deletion that has lasted so long (ns) will be too large within a minute, at the same rate."""

@@ -202,13 +202,13 @@ class HoldManager(Component):
                     self._tell(shared, now, peer)
             case PeerPinged(number) if (known := self.ctx.cluster.peers.get(number)) is not None:
                 for shared, state in self.ctx.trees_of(known):
-                    self._told(shared, known.session, known.name, state)
+                    self._note_announced_state(shared, known.session, known.name, state)
             case PeerOffline(_, session):
                 for shared in self.ctx.trees.values():
                     self._kept_no_more(shared, session)
                     self._free(shared, session)
 
-    def _told(self, shared: SharedTree, session: int, name: str, state: TreeState) -> None:
+    def _note_announced_state(self, shared: SharedTree, session: int, name: str, state: TreeState) -> None:
         if not state.state & TreeFlag.KEEPS:
             self._kept_no_more(shared, session)
         elif session not in shared.holds.deletions_elsewhere:
@@ -253,17 +253,17 @@ class HoldManager(Component):
             self.ctx.cluster.send(Kind.DECISION, body, now, peer)
         elif kept is not None and kept.loss is not None:
             left = 0 if kept.alarm_at is None else max(1, -(-(kept.alarm_at - now) // SECOND))
-            told = Decision(
+            decision = Decision(
                 shared.tag,
                 Verdict.KEPT,
                 kept.loss.gone,
                 kept.loss.of,
-                max(0, kept.loss.told),
+                max(0, kept.loss.sent),
                 kept.since,
                 left,
                 text=str(kept.loss),
             )
-            self.ctx.cluster.send(Kind.DECISION, told.pack(), now, peer)
+            self.ctx.cluster.send(Kind.DECISION, decision.pack(), now, peer)
 
     def receive(self, sender: Sender, message: Message, now: int) -> None:
         """A node reports what it holds, or what a user has decided there."""
@@ -329,17 +329,17 @@ class HoldManager(Component):
             self.ctx.emit(Answer(request.request, True, self._decided(shared, request, names)))
 
     def _decided(self, shared: SharedTree, request: DecideRequest, names: list[str]) -> str:
-        told = [f"{_DONE[request.verdict]} on {', '.join(names)}"] if names else []
+        parts = [f"{_DONE[request.verdict]} on {', '.join(names)}"] if names else []
         if request.seconds:
             where = ", ".join([self.ctx.name, *[peer.name for peer, _ in self.ctx.sharing(shared)]])
-            told.append(f"mass deletions are allowed for {request.seconds:,} s on {where}")
-        return f"{shared.name}: {'; '.join(told)}"
+            parts.append(f"mass deletions are allowed for {request.seconds:,} s on {where}")
+        return f"{shared.name}: {'; '.join(parts)}"
 
     def _holders(self, shared: SharedTree) -> dict[int, str]:
         """The nodes that hold something of a tree: their names by session, this node first."""
         here = shared.holds.whole_tree is not None or shared.holds.deletions is not None
         found = {self.ctx.cluster.session: self.ctx.name} if here else {}
-        found.update({session: told.split(":")[0] for session, told in shared.holds.by_peers.items()})
+        found.update({session: text.split(":")[0] for session, text in shared.holds.by_peers.items()})
         found.update({session: other.name for session, other in shared.holds.deletions_elsewhere.items()})
         return found
 
@@ -347,11 +347,11 @@ class HoldManager(Component):
         """The deletions that had been sent to all nodes before the rest of the mass deletion was held."""
         found: DeletionSpans = {}
         kept = shared.holds.deletions
-        if kept is not None and kept.since and kept.loss is not None and kept.loss.told > 0:
+        if kept is not None and kept.since and kept.loss is not None and kept.loss.sent > 0:
             found |= spans_of(shared, shared.replica, kept.since, kept.since + TOGETHER_S)
         for peer, state in self.ctx.sharing(shared):
             other = shared.holds.deletions_elsewhere.get(peer.session)
-            if other is not None and other.since and other.told:
+            if other is not None and other.since and other.sent:
                 found |= spans_of(shared, state.replica, other.since, other.since + TOGETHER_S)
         return found
 

@@ -72,7 +72,7 @@ class _RestoreRequest:
     names: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     """Why nodes have refused their kept versions, or restored them with fewer permissions."""
-    told: _Expected | None = None
+    expected: _Expected | None = None
     """The paths that these deletions took."""
     sources: list[tuple[int | None, int, int]] = field(default_factory=list)
     """The nodes still to be asked: node id (None: this node), session, and the replica that made the deletions."""
@@ -211,18 +211,18 @@ class DeletionRestore(Component):
     def _go_on(self, pending: _RestoreRequest, now: int) -> None:
         """Ask one node after the other to restore the deletions that were sent, until everything is back."""
         shared = pending.shared
-        if pending.told is None:
-            pending.told = _Expected(deleted(shared, pending.spans), _alive)
-            pending.count += len(pending.told.paths)
+        if pending.expected is None:
+            pending.expected = _Expected(deleted(shared, pending.spans), _alive)
+            pending.count += len(pending.expected.paths)
             sources: list[tuple[int | None, int]] = [] if shared.receives_only else [(None, self.ctx.cluster.session)]
             sources += self._ready(shared)
             pending.sources = [(*source, replica) for source in sources for replica in pending.spans]
-        elif not self._ended(shared, pending.told, now):
+        elif not self._ended(shared, pending.expected, now):
             return
-        pending.told.paths = set(pending.told.missing(shared))
-        pending.told.calm_since, pending.told.moved_at, pending.told.counted_at = None, 0, 0
+        pending.expected.paths = set(pending.expected.missing(shared))
+        pending.expected.calm_since, pending.expected.moved_at, pending.expected.counted_at = None, 0, 0
         # A partial node can't tell whether the paths that it excludes are back, so it asks all.
-        if (pending.told.paths or shared.setup.exclude) and pending.sources:
+        if (pending.expected.paths or shared.setup.exclude) and pending.sources:
             self._ask(pending, *pending.sources.pop(0), now)
         else:
             self._answer(pending)
@@ -245,9 +245,9 @@ class DeletionRestore(Component):
 
     def _answer(self, pending: _RestoreRequest) -> None:
         del self._requests[pending.request]
-        assert pending.told is not None
-        lost = pending.lost + len(pending.told.paths)
-        names = ", ".join(filter(None, (*pending.names, _listed(sorted(pending.told.paths)))))
+        assert pending.expected is not None
+        lost = pending.lost + len(pending.expected.paths)
+        names = ", ".join(filter(None, (*pending.names, _listed(sorted(pending.expected.paths)))))
         back = f"{pending.shared.name}: {pending.count - lost:,} of {pending.count:,} entries are back"
         detail = f"{back}; no node that is online {'may restore' if pending.notes else 'has'} the others: {names}"
         parts = [detail if lost else back, *dict.fromkeys(pending.notes)]

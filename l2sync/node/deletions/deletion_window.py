@@ -17,7 +17,7 @@ MAX_BYTES = 4 << 20
 class Change(NamedTuple):
     """One scan or commit. ``size``: the tree's entries before it. ``came`` and ``edited``: paths, joined by NUL.
 
-    ``went``: the paths that vanished, each with its `likeness`. ``sent``: the losses that peers were told of.
+    ``went``: the paths that vanished, each with its `likeness`. ``sent``: the losses that were sent to peers.
     """
 
     at: int

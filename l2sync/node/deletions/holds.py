@@ -59,7 +59,7 @@ class Elsewhere:
     text: str
     gone: int = 0
     of: int = 0
-    told: int = 0
+    sent: int = 0
     since: int = 0
     alarm_at: int | None = None
 
@@ -97,8 +97,8 @@ class Holds:
             return f"held: {self.whole_tree.reason}; {self._choice_of_all}"
         if self.disk_pause is not None:
             return self.disk_pause
-        for told in self.by_peers.values():
-            return f"held by {told}; {self._choice_of_all}"
+        for text in self.by_peers.values():
+            return f"held by {text}; {self._choice_of_all}"
         return None
 
     @property

@@ -53,7 +53,7 @@ class KeptDeletions(Component):
     def __init__(self, context: Context) -> None:
         self.ctx = context
         self._jobs: dict[int, tuple[str, int, Answered]] = {}
-        """What the disk is restoring, by token: the tree, the number of paths, and who is told of the end."""
+        """What the disk is restoring, by token: the tree, the number of paths, and what to call at the end."""
         self._token = 0
         self._queues = PerTree(lambda _: _RestoreQueue())
         self._restored: dict[str, set[TreePath]] = {name: set() for name in context.trees}

@@ -81,15 +81,15 @@ class PendingDeletions:
         if not known and not moved and not found:
             return seen
         moved = {*moved, *(change.path for change in found)}
-        told = [change for change in seen if not shared.local_only.waits(change)]
-        told = [_moved(change.path) if change.deleted and change.path in moved else change for change in told]
-        told = self._without_ruins(shared, told + found)
-        for change in told:
+        passed = [change for change in seen if not shared.local_only.waits(change)]
+        passed = [_moved(change.path) if change.deleted and change.path in moved else change for change in passed]
+        passed = self._without_ruins(shared, passed + found)
+        for change in passed:
             known.pop(change.path, None)
         if not known and shared.holds.deletions is not None and shared.holds.deletions.loss is None:
             self._bury(shared, now, True)
             self.over(shared, "all files were moved", now)
-        return told
+        return passed
 
     def _found_again(self, shared: SharedTree, standing: list[TreePath], lost: Losses, now: int) -> list[Observation]:
         """Record new paths. Returns held deletions that turn out to be moves: those no longer wait."""
@@ -100,20 +100,20 @@ class PendingDeletions:
         paths = moves.came(lost.fresh) if not shared.first else []
         return [_moved(path) for path in paths if known.pop(path, None) is not None]
 
-    def _without_ruins(self, shared: SharedTree, told: list[Observation]) -> list[Observation]:
+    def _without_ruins(self, shared: SharedTree, passed: list[Observation]) -> list[Observation]:
         """Hold the directories in which deletions are held, if they are deleted, opened or only have a new time.
 
         Other nodes still have the deleted files, and would show them in an opened one. Returns the other observations.
         """
         waits = [
-            change for change in told if change.path in shared.local_only.above and self._goes_with_it(shared, change)
+            change for change in passed if change.path in shared.local_only.above and self._goes_with_it(shared, change)
         ]
         shared.local_only.keep(waits)
-        for change in told if shared.local_only.known else ():  # parents come first
+        for change in passed if shared.local_only.known else ():  # parents come first
             if not change.deleted and shared.local_only.needs_held_directory(shared.tree, change.path):
                 shared.local_only.keep([change])
-        shared.local_only.keep(links_to(shared.local_only.files(), told))
-        return [change for change in told if not shared.local_only.waits(change)]
+        shared.local_only.keep(links_to(shared.local_only.files(), passed))
+        return [change for change in passed if not shared.local_only.waits(change)]
 
     def _goes_with_it(self, shared: SharedTree, change: Observation) -> bool:
         if change.kind is Kind.DIR:
@@ -194,9 +194,9 @@ class PendingDeletions:
         if (kept := shared.holds.kept) is None:
             loss = guard.judge(shared.tree, gone, now)
         else:
-            sent = spans_of(shared, shared.replica, kept.since, kept.since + TOGETHER_S) if kept.told else {}
-            standing = len(deleted(shared, sent)) if kept.since else kept.told
-            loss = guard.again(shared.tree, kept.told, kept.of, gone, standing)
+            sent = spans_of(shared, shared.replica, kept.since, kept.since + TOGETHER_S) if kept.sent else {}
+            standing = len(deleted(shared, sent)) if kept.since else kept.sent
+            loss = guard.again(shared.tree, kept.sent, kept.of, gone, standing)
         if loss is None and _is_confirmed(shared, held):
             self.let_go(shared, now, self._why_released(shared, gone))
             return
@@ -213,7 +213,7 @@ class PendingDeletions:
             day = self.ctx.day(now)
             held.since = 0 if day is None else day - 1 - (now - min(held.begun, loss.begun)) // SECOND
             held.since = kept.since if kept is not None else held.since
-            self._remember(shared, kept or KeptBack(loss.told, loss.of, held.since))
+            self._remember(shared, kept or KeptBack(loss.sent, loss.of, held.since))
             guard.moves.settle()
             self.ctx.notify("deletion_waits", tree=shared.name, reason=str(loss))
         if changed:

@@ -50,10 +50,10 @@ class StaleRejoin:
         if not self.extras:
             return None
         count = len(self.extras)
-        told = ", ".join(display_path(path) for path in sorted(self.extras)[:_NAMED])
+        names = ", ".join(display_path(path) for path in sorted(self.extras)[:_NAMED])
         more = f" and {count - _NAMED:,} more" if count > _NAMED else ""
         what = "1 entry here" if count == 1 else f"{count:,} entries here"
-        return f"{self.why}; {what} may have been deleted on other nodes meanwhile: {told}{more}"
+        return f"{self.why}; {what} may have been deleted on other nodes meanwhile: {names}{more}"
 
     def sift(
         self, tree: ModTree, paths: Iterable[TreePath], lacking: set[TreePath], replica: int, first: bool = False

@@ -5,7 +5,7 @@ from __future__ import annotations
 from l2sync.frames import CROSSED, VERSION
 from l2sync.node.base.context import Context
 
-_TOLD = 60_000_000_000
+_REPORTED = 60_000_000_000
 """ns for which status mentions such a frame."""
 _LOGGED = 3600_000_000_000
 """ns before the log mentions the same version again."""
@@ -39,11 +39,11 @@ class VersionMismatches:
 
     def heard_lately(self, now: int) -> bool:
         """Whether a host with an incompatible release was heard lately."""
-        return bool(self.told(now)) and self._heard is not None and self._heard[1] != VERSION | CROSSED
+        return bool(self.status_texts(now)) and self._heard is not None and self._heard[1] != VERSION | CROSSED
 
-    def told(self, now: int) -> tuple[str, ...]:
+    def status_texts(self, now: int) -> tuple[str, ...]:
         """Sentences on this for the status; empty if nothing was heard lately."""
-        if self._heard is None or now - self._heard[0] > _TOLD:
+        if self._heard is None or now - self._heard[0] > _REPORTED:
             return ()
         _, version, address = self._heard
         if version == VERSION | CROSSED:

@@ -29,7 +29,7 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.peers.excluded_peers import excluded
 from l2sync.node.send.outgoing_batches import OutgoingBatches
-from l2sync.node.tree.path_failures import entries_told
+from l2sync.node.tree.path_failures import entries_text
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.status import LackInfo
 from l2sync.schema.wording import lack_texts, not_joined_text
@@ -315,9 +315,9 @@ class Requests(Component):
             if batch.shared is shared and peer in batch.lacking()
         )
         if missing and not shared.unsent:
-            return f"lacks {entries_told(missing)} that {'is' if missing == 1 else 'are'} being sent"
+            return f"lacks {entries_text(missing)} that {'is' if missing == 1 else 'are'} being sent"
         if self.outgoing_batches.pending(shared):
-            return f"lacks {entries_told(self.outgoing_batches.pending(shared))} still to be sent"
+            return f"lacks {entries_text(self.outgoing_batches.pending(shared))} still to be sent"
         flags = next((state.state for other, state in self.ctx.comparable(shared) if other.id == peer), 0)
         if flags & TreeFlag.SENDS:
             return "takes no changes of other hosts (direction = send)"
@@ -327,7 +327,7 @@ class Requests(Component):
             return f"does not take {which}: {reason}"
         if shared.sends_only:
             return "has changes that are not taken here (direction = send)"
-        return f"{OTHER_VERSION} ({entries_told(entries)} there, {shared.ignored.compared.alive:,} here)"
+        return f"{OTHER_VERSION} ({entries_text(entries)} there, {shared.ignored.compared.alive:,} here)"
 
 
 def _not_applied(shared: SharedTree) -> list[str]:

@@ -215,7 +215,7 @@ def _amount(batch: OutgoingBatch, exclude: ExcludeRules = NOTHING) -> Amount:
 
 def _is_answered(batch: OutgoingBatch) -> bool:
     """Whether it is known how much of a batch's content is wanted."""
-    return bool(batch.batch_sender.left) or Progress.TOLD not in batch.audience.values()
+    return bool(batch.batch_sender.left) or Progress.ANNOUNCED not in batch.audience.values()
 
 
 def _left(batch: OutgoingBatch, part: Amount, peer: int, share: float) -> Amount:

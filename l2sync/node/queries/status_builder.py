@@ -17,7 +17,7 @@ from l2sync.node.peers.excluded_peers import excluded
 from l2sync.node.peers.version_mismatch import VersionMismatches
 from l2sync.node.receive.incoming_batches import IncomingBatches
 from l2sync.node.send.outgoing_batches import OutgoingBatches
-from l2sync.node.tree.path_failures import MAX_NAMED, entries_told
+from l2sync.node.tree.path_failures import MAX_NAMED, entries_text
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.status import (
     BanInfo,
@@ -100,7 +100,7 @@ class StatusBuilder:
     def _segment(self, now: int) -> SegmentInfo:
         cluster_state = self.ctx.cluster.cluster_state
         suspects = (*self.ctx.cluster.reachability.diagnoses.values(), *self.ctx.cluster.path_mtu.limits())
-        suspects += self.version_mismatches.told(now) + cluster_state.underlay.faults
+        suspects += self.version_mismatches.status_texts(now) + cluster_state.underlay.faults
         suspects += tuple(self.outgoing_batches.pacing.receivers.diagnoses(now))
         unopened = sum(self.ctx.counters[reason] for reason in _NOT_OPENED)
         if any(self.ctx.online()):
@@ -123,7 +123,7 @@ class StatusBuilder:
         for tree in trees:
             shared = self.ctx.trees[tree.name]
             if tree.pending and not tree.lacks:
-                reasons.append(f"{shared.name}: {entries_told(tree.pending)} pending")
+                reasons.append(f"{shared.name}: {entries_text(tree.pending)} pending")
             if shared.path_failures:
                 reasons.append(f"{shared.name}: {shared.path_failures.summary()}")
         return reasons
@@ -232,13 +232,13 @@ class StatusBuilder:
             yield HeldInfo(self.ctx.name, hold.reason, whole=True)
         elif kept is not None and kept.loss is not None:
             loss = kept.loss
-            numbers = loss.gone, loss.of, max(0, loss.told), kept.since
+            numbers = loss.gone, loss.of, max(0, loss.sent), kept.since
             yield HeldInfo(self.ctx.name, str(loss), *numbers, waiting=not kept.asks)
         for told in shared.holds.by_peers.values():
             name, _, reason = told.partition(": ")
             yield HeldInfo(name, reason, whole=True)
         for other in shared.holds.deletions_elsewhere.values():
-            numbers = other.gone, other.of, other.told, other.since
+            numbers = other.gone, other.of, other.sent, other.since
             yield HeldInfo(other.name, other.text, *numbers, waiting=other.alarm_at is not None)
 
     def locks(self, tree: SharedTree | None = None, path: TreePath = ROOT) -> Iterable[LockInfo]:

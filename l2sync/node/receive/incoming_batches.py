@@ -116,7 +116,7 @@ class IncomingBatches(Component):
     def _pass_over(self, peer: int, key: BatchKey, now: int) -> None:
         """Do without a batch, because the disk is too far behind. A comparison of trees brings its changes later.
 
-        The origin is told that this node has the content, but never that it has committed it. So nobody waits for it.
+        This node reports to the origin that it has the content, but never a commit. So nobody waits for it.
         """
         self.ctx.counters["batches_refused"] += 1
         self.ctx.cluster.send(Kind.DONE, Done(key[1], Stage.STAGED).pack(), now, peer)
@@ -157,7 +157,7 @@ class IncomingBatches(Component):
 
     def _feed(self, key: BatchKey, spans: Sequence[SymbolSpan], now: int) -> None:
         batch = self.batches.get(key)
-        if batch is None or batch.committing or self.staging.overloaded or not self.receive_budget.takes(batch, now):
+        if batch is None or batch.committing or self.staging.overloaded or not self.receive_budget.admit(batch, now):
             return
         if chunks := batch.feed(spans, now):
             batch.progress_at = now
@@ -272,11 +272,11 @@ class IncomingBatches(Component):
     def handle_timer(self, now: int) -> None:
         """Send the reports that are due, and drop batches that have made no progress for too long."""
         self.commits.handle_timer(now)
-        for session in self.receive_budget.beyond(self.batches.values(), self.ctx.settings.most_held):
+        for session in self.receive_budget.over_limit(self.batches.values(), self.ctx.settings.most_held):
             self.ctx.cluster.report_violation(session, "data without end")
             self.evict(session)
-        if (late := self.receive_budget.late(self.batches.values(), now)) is not None:
-            self.evict(late)
+        if (expired := self.receive_budget.expire_turn(self.batches.values(), now)) is not None:
+            self.evict(expired)
         for batch in list(self.batches.values()):
             if batch.batch_receiver is not None and not batch.staged:
                 if batch.content is ContentState.COLLECTING and now >= batch.prepare_at:

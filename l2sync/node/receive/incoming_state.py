@@ -51,7 +51,7 @@ COMPLETE = frozenset({ContentState.IN_MEMORY, ContentState.ARRIVED, ContentState
 ASKED_DISK = frozenset({ContentState.PREPARING, ContentState.FETCHING, ContentState.ARRIVED, ContentState.STAGED})
 """The disk has been asked to stage the batch."""
 NAMED_MISSING = frozenset({ContentState.FETCHING, ContentState.STAGED})
-"""The disk has told which chunks it lacks."""
+"""The disk has reported which chunks it lacks."""
 
 
 class CommitState(Enum):

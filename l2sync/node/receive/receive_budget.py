@@ -12,7 +12,8 @@ from .incoming_batch import IncomingBatch
 
 LARGE = 16 << 20
 """Chunks of more bytes than this are large. Only files of more than 128 GiB have them."""
-_PATIENCE = 30_000_000_000
+_TURN_TIMEOUT = 30_000_000_000
+"""ns that a sender has for a large chunk while others wait, besides the time that it takes at `_SLOWEST`."""
 _SLOWEST = 1 << 20
 """A sender of large chunks that is slower than this (bytes per second) loses its turn if another one waits."""
 
@@ -39,7 +40,7 @@ class ReceiveBudget:
         """A batch has ended, or only the disk still has to do with it."""
         self.budget.hold(key[0], key, 0)
 
-    def takes(self, batch: IncomingBatch, now: int) -> bool:
+    def admit(self, batch: IncomingBatch, now: int) -> bool:
         """Whether to take data of this batch now. Data that is not taken is asked for again later."""
         if batch.largest <= LARGE:
             return True
@@ -58,7 +59,7 @@ class ReceiveBudget:
         if batch.key[0] == self._large and batch.largest > LARGE:
             self._since = now
 
-    def beyond(self, batches: Iterable[IncomingBatch], most: int) -> list[int]:
+    def over_limit(self, batches: Iterable[IncomingBatch], most: int) -> list[int]:
         """Sessions that hold more incomplete data here than a correct node ever would.
 
         ``most``: limit of the incomplete data of one node in bytes, besides two of its largest chunks.
@@ -71,7 +72,7 @@ class ReceiveBudget:
             largest[session] = max(largest.get(session, 0), batch.largest)
         return [session for session, size in held.items() if size > most + 2 * largest[session]]
 
-    def late(self, batches: Iterable[IncomingBatch], now: int) -> int | None:
+    def expire_turn(self, batches: Iterable[IncomingBatch], now: int) -> int | None:
         """End the turn of the sender of large chunks if it has finished or is too slow while others wait.
 
         Returns its session if it still has unfinished batches: these are to be dropped.
@@ -79,7 +80,7 @@ class ReceiveBudget:
         if self._large is None:
             return None
         theirs = [b.largest for b in batches if b.key[0] == self._large and b.largest > LARGE and not b.staged]
-        slow = now - self._since > _PATIENCE + max(theirs, default=0) * 1_000_000_000 // _SLOWEST
+        slow = now - self._since > _TURN_TIMEOUT + max(theirs, default=0) * 1_000_000_000 // _SLOWEST
         if theirs and not (slow and self._others_wait):
             return None
         session, self._large, self._others_wait = self._large, None, False

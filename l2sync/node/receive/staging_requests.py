@@ -16,7 +16,7 @@ _MOST_BACKLOG = 4
 """Arriving data is dropped while the backlog exceeds this multiple of ``store_backlog``."""
 _STORED_AT_ONCE = 2 << 20
 _ALIVE = 10_000_000_000
-"""ns after which the origin is told that the disk is still staging a batch. This is longer than the origin waits for a
+"""ns after which this node reports that the disk is still staging a batch. This is longer than the origin waits for a
 receiver before it commits, and shorter than it keeps the content for late receivers."""
 
 

@@ -28,7 +28,7 @@ from l2sync.node.tree.unsent_changes import MAX_URGENT
 
 from .batch_locks import lock_paths
 from .batch_pacing import BatchPacing
-from .batch_packing import tellable
+from .batch_packing import pack_sendable
 from .ordinary_order import choose
 from .outgoing_batch import Lane, OutgoingBatch
 from .pointer_batches import choose_pointers
@@ -98,9 +98,9 @@ class BatchComposer:
             if shared.first_merge is not None:
                 entries = entries.select([not shared.withholds(path) for path in entries.paths])
             # Patches go out for new changes only: a peer that lacks an entry may lack its earlier version too.
-            some, left_out = tellable(entries.exceptions, partial(self._pack, shared) if fresh else pack_entry)
+            some, left_out = pack_sendable(entries.exceptions, partial(self._pack, shared) if fresh else pack_entry)
             for path, reason in left_out.items():
-                shared.path_failures.cannot_tell(path, reason, now)
+                shared.path_failures.note_unsendable(path, reason, now)
             if entries := entries.without(left_out):
                 by_path = {entry.path: encoded for entry, encoded in some}
                 packed = [item if isinstance(item, bytes) else by_path[item.path] for item in entries.items]
@@ -118,7 +118,7 @@ class BatchComposer:
     ) -> NextBatch:
         pointers = shared.unsent.pointers
         for path in entries.paths if shared.path_failures.unreadable else ():
-            shared.path_failures.told(path)
+            shared.path_failures.note_sent(path)
         paths = lock_paths(entries, exact=sum(entries.sizes) > self._pacing.carries(_BRIEF))
         if over is not None and not over.covers(paths):
             paths = list(over.paths)
@@ -127,7 +127,7 @@ class BatchComposer:
             pointers.sent(entries)
         elif before:
             pointers.blockers.difference_update(entries.paths)
-        packed += [encoded for _, encoded in tellable(closed_ancestors(shared, entries))[0]]
+        packed += [encoded for _, encoded in pack_sendable(closed_ancestors(shared, entries))[0]]
         return NextBatch(entries, packed, paths, fresh, lane, len(pointers.blockers) < before)
 
     def _next_lane(self, shared: SharedTree, now: int) -> Lane | None:
@@ -309,7 +309,7 @@ class BatchComposer:
         if shared.unsent.walk and len(shared.unsent.named) < self.ctx.settings.batch_entries:
             shared.unsent.sweep_on(shared.tree, shared.replica)
             if not shared.unsent:
-                shared.unsent.all_told(shared.counter)
+                shared.unsent.all_sent(shared.counter)
 
     def _has_room(self, flying: list[OutgoingBatch], lane: Lane) -> bool:
         """Whether a lane can have one more uncommitted batch."""

@@ -22,7 +22,7 @@ _PIECE_BYTES = 64 << 10
 _PIECE_ENTRIES = 500
 
 
-def tellable(
+def pack_sendable(
     entries: Iterable[Entry], pack: Callable[[Entry], bytes] = pack_entry
 ) -> tuple[list[tuple[Entry, bytes]], dict[TreePath, str]]:
     """Pack entries for sending. Also returns, by path, why an entry can't be sent.

@@ -43,7 +43,7 @@ OFFER = Transitions(
 class Progress(Enum):
     """The progress of one receiver with one batch."""
 
-    TOLD = auto()
+    ANNOUNCED = auto()
     """It was sent the entries."""
     WANTING = auto()
     """It has asked for data, or reported what it lacks."""
@@ -58,7 +58,7 @@ class Progress(Enum):
 PROGRESS = Transitions(
     "Receiver of a batch",
     {
-        Progress.TOLD: {Progress.WANTING, Progress.LATE, Progress.STAGED},
+        Progress.ANNOUNCED: {Progress.WANTING, Progress.LATE, Progress.STAGED},
         Progress.WANTING: {Progress.LATE, Progress.STAGED},
         Progress.LATE: {Progress.STAGED},
         Progress.STAGED: {Progress.COMMITTED},
@@ -88,7 +88,7 @@ class Lane(Enum):
     """Links and renames. They are committed in order, and after all older changes."""
 
 
-_AWAITED = (Progress.TOLD, Progress.WANTING)  # not a set: the hash of an enum member is a Python call
+_AWAITED = (Progress.ANNOUNCED, Progress.WANTING)  # not a set: the hash of an enum member is a Python call
 """The others wait for a receiver in one of these states."""
 _MAX_GAP = 1 << 15
 """A receiver joins a pass only if it has missed fewer generations. It ignores those that are twice as far ahead."""
@@ -133,7 +133,7 @@ class OutgoingBatch:
     maybe_missed: bool = False
     """A peer came online, or was catching up, before the batch was released. It may not get the batch."""
     reminded_at: int = 0
-    """When the receivers were last told that content is still to come (ns)."""
+    """When the receivers were last reminded that content is still to come (ns)."""
     last_write: tuple[int, int] = (0, 0)
     """The dot of this node's last write to the tree when the batch began."""
     provisional: bool = False
@@ -186,7 +186,7 @@ class OutgoingBatch:
         """A receiver asks for chunks, by ranges of indexes. Indexes beyond the table are ignored."""
         last = len(self.table.chunks) - 1
         cut = [(first, min(end, last)) for first, end in ranges if first <= last]
-        if self.audience.get(peer) in (Progress.TOLD, Progress.WANTING, None):
+        if self.audience.get(peer) in (Progress.ANNOUNCED, Progress.WANTING, None):
             self._progress(peer, Progress.WANTING)
         self.heard[peer] = now
         if peer in self.postponed:
@@ -306,7 +306,7 @@ class OutgoingBatch:
     def reports(self, peer: int, now: int) -> None:
         """A receiver reports. It may get all its data from what others asked for, and so never ask itself."""
         self.heard[peer] = now
-        if self.audience.get(peer) is Progress.TOLD:
+        if self.audience.get(peer) is Progress.ANNOUNCED:
             self._progress(peer, Progress.WANTING)
 
     def done(self, peer: int, stage: Stage, now: int) -> None:

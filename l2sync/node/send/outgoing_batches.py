@@ -65,7 +65,7 @@ class OutgoingBatches(Component):
         self.sent = Counter[str]()
         """By tree: bytes of content that were sent since the start."""
         self.released_at: dict[str, int] = {}
-        """By tree: when its receivers were last told to commit (ns)."""
+        """By tree: when the last order to commit was sent to its receivers (ns)."""
         self.last_number = 0
         """The number of the latest batch."""
         self._send_data = send_data
@@ -88,8 +88,8 @@ class OutgoingBatches(Component):
 
     def has_all(self, shared: SharedTree, peer: int) -> bool:
         """Whether a peer has everything that this node has. It may have more, such as changes that wait for a lock."""
-        told = [batch for batch in self.batches.values() if batch.shared is shared]
-        return peer in shared.peers_in_sync and not any(peer in batch.lacking() for batch in told)
+        announced = [batch for batch in self.batches.values() if batch.shared is shared]
+        return peer in shared.peers_in_sync and not any(peer in batch.lacking() for batch in announced)
 
     def pending(self, shared: SharedTree) -> int:
         """The number of entries that are still to be sent, or sent and not committed."""
@@ -119,12 +119,12 @@ class OutgoingBatches(Component):
             if not (peers := [peer for peer, _ in self.ctx.sharing(shared)]):
                 # A node that comes later learns of the changes when digests are compared.
                 if not self.ctx.awaits_trees():
-                    shared.unsent.all_told(shared.counter)
+                    shared.unsent.all_sent(shared.counter)
                 continue
             require_witness(self.ctx, shared, peers)
             self._withdraw_reissued(now)
             while (new := self._composer.compose(shared, now)) is not None:
-                self._start(shared, new, {peer.id: Progress.TOLD for peer in peers}, now)
+                self._start(shared, new, {peer.id: Progress.ANNOUNCED for peer in peers}, now)
 
     def _withdraw_reissued(self, now: int) -> None:
         """End the batches whose provisional versions were reissued, and queue their paths again."""
@@ -139,8 +139,8 @@ class OutgoingBatches(Component):
         # Nobody waits for one file of many, and receivers may have them all, as when seeded trees meet.
         is_pushed = new.fresh and len(new.entries) <= MAX_URGENT
         pushed = pushable(shared, table, self.ctx.settings.push_bytes) if is_pushed else []
-        told = pieces(new.packed)
-        few = len(told) == 1 and len(new.entries) <= FEW_ENTRIES
+        runs = pieces(new.packed)
+        few = len(runs) == 1 and len(new.entries) <= FEW_ENTRIES
         at_once = bool(pushed) and not any(b.batch_sender.unsent for b in self.batches.values())
         number = self.ctx.cluster.lock(shared.name_tag, new.lock_paths, Purpose.BATCH, now, _announcing(few))
         batch_sender = BatchSender(number, table, self.room, audience=audience)
@@ -155,14 +155,14 @@ class OutgoingBatches(Component):
             batch.serve_near_first()
         batch.tiny = new.fresh and size <= self.ctx.settings.small_bytes
         self.batches[number] = batch
-        for first, last, run in told:
+        for first, last, run in runs:
             body = pack_updtree(shared.tag, number, Entries(last, first, run))
             # A small batch's data is read while the index is written. It follows in the same burst (decision 30).
             self.ctx.cluster.send(Kind.UPDTREE, body, now, urgency=_announcing(few and at_once))
         if new.fresh:
             batch.batch_sender.push(pushed)
         if not shared.unsent:
-            shared.unsent.all_told(shared.counter)
+            shared.unsent.all_sent(shared.counter)
             shared.delta_bases.clear()
         self.pacing.regroup(batch, now)
         for peer in audience:

@@ -19,7 +19,7 @@ from l2sync.node.api import NodeSettings
 
 from .pending_set import PendingSet, Reason
 
-_UNTELLABLE = b"untellable"
+_UNSENDABLE = b"unsendable"
 """Stands for a version: the path can be read, but its entry can't be sent."""
 MAX_NAMED = 5
 """Limit of the waiting paths that a sentence names."""
@@ -29,7 +29,7 @@ Doing = Literal["apply", "read"]
 
 @dataclass(slots=True)
 class PathFailure:
-    """The failure to read one path; times in ns. ``version`` is `_UNTELLABLE` or empty."""
+    """The failure to read one path; times in ns. ``version`` is `_UNSENDABLE` or empty."""
 
     reason: str
     version: bytes
@@ -84,9 +84,9 @@ class PathFailures:
         """The number of failures of each kind, in words."""
         parts = []
         if faults := self.pending.faults():
-            parts.append(f"{entries_told(len(faults))} cannot be updated here")
+            parts.append(f"{entries_text(len(faults))} cannot be updated here")
         if self.unreadable:
-            parts.append(f"{entries_told(len(self.unreadable))} cannot be read here")
+            parts.append(f"{entries_text(len(self.unreadable))} cannot be read here")
         return ", ".join(parts)
 
     def all(self) -> Iterator[FailedPath]:
@@ -129,11 +129,11 @@ class PathFailures:
                 known.reason, known.version = reason, b""
         return healed
 
-    def cannot_tell(self, path: TreePath, reason: str, now: int) -> None:
+    def note_unsendable(self, path: TreePath, reason: str, now: int) -> None:
         """An entry exceeds the limits and can't be sent. This failure stays until the path has another version."""
-        self._note(path, reason, _UNTELLABLE, now)
+        self._note(path, reason, _UNSENDABLE, now)
 
-    def told(self, path: TreePath) -> None:
+    def note_sent(self, path: TreePath) -> None:
         """A version of the path was sent."""
         if path in self.unreadable and self.unreadable[path].version:
             del self.unreadable[path]
@@ -167,6 +167,6 @@ class PathFailures:
         self.unreadable[path] = PathFailure(reason, version, backoff, now + backoff.fail())
 
 
-def entries_told(count: int) -> str:
+def entries_text(count: int) -> str:
     """A number of entries in words."""
     return "1 entry" if count == 1 else f"{count:,} entries"

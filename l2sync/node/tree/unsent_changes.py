@@ -128,7 +128,7 @@ class UnsentChanges:
         """Name some more of the changes that the walk finds."""
         self.named |= dict.fromkeys(self.walk.more(tree, replica, SWEPT_AT_ONCE), True)
 
-    def all_told(self, counter: int) -> None:
+    def all_sent(self, counter: int) -> None:
         """All writes up to this counter were sent, or no node is there to receive them."""
         self.named.clear()
         self.urgent.clear()

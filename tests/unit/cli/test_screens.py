@@ -8,7 +8,7 @@ from rich.console import Console
 
 from l2sync.cli.status.tables import render_status
 from l2sync.cli.status.watch import Fitted
-from l2sync.node.tree.path_failures import entries_told
+from l2sync.node.tree.path_failures import entries_text
 from l2sync.schema.events import Event
 from l2sync.schema.queues import QueueInfo
 from l2sync.schema.status import FailureInfo, HeldInfo, PeerInfo, Status
@@ -83,7 +83,7 @@ def test_how_far_it_is_in_one_unit() -> None:
 
 
 def test_one_entry_is_one_entry() -> None:
-    assert [entries_told(number) for number in (0, 1, 2, 1234)] == [
+    assert [entries_text(number) for number in (0, 1, 2, 1234)] == [
         "0 entries",
         "1 entry",
         "2 entries",

@@ -11,7 +11,7 @@ from l2sync.transfer import BatchSender, chunk_table
 
 def test_who_reports_is_waited_for_like_who_asked_and_may_be_left_behind_like_them() -> None:
     table, nothing = chunk_table([]), Any
-    audience = {1: Progress.TOLD, 2: Progress.STAGED}
+    audience = {1: Progress.ANNOUNCED, 2: Progress.STAGED}
     batch = OutgoingBatch((7, 1), nothing, (), table, BatchSender(1, table, 1000), audience, 0)
     batch.reports(1, 50)
     batch.reports(2, 50)
@@ -23,7 +23,7 @@ def test_the_commit_waits_for_other_segments_only_so_long() -> None:
     """Receivers 3 and 4 are on another segment."""
     table, nothing = chunk_table([]), Any
     batch = OutgoingBatch(
-        (7, 1), nothing, (), table, BatchSender(1, table, 1000), dict.fromkeys((1, 2, 3, 4), Progress.TOLD), 0
+        (7, 1), nothing, (), table, BatchSender(1, table, 1000), dict.fromkeys((1, 2, 3, 4), Progress.ANNOUNCED), 0
     )
     batch.enter(OfferState.LOCKED)
     far = [3, 4, 9]
@@ -42,7 +42,7 @@ def test_the_commit_waits_for_other_segments_only_so_long() -> None:
 
 def test_a_batch_that_only_other_segments_get_waits_for_the_first_of_them() -> None:
     table, nothing = chunk_table([]), Any
-    audience = dict.fromkeys((3, 4), Progress.TOLD)
+    audience = dict.fromkeys((3, 4), Progress.ANNOUNCED)
     batch = OutgoingBatch((7, 1), nothing, (), table, BatchSender(1, table, 1000), audience, 0)
     batch.enter(OfferState.LOCKED)
     batch.note_far([3, 4], 0)

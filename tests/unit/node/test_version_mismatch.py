@@ -16,4 +16,4 @@ def test_a_frame_that_is_refused_for_its_version_gets_the_remedy_that_fits(versi
     mismatches = VersionMismatches(SimpleNamespace(notify=lambda *_, **told: logged.append(told["remedy"])))
     for now in range(2):
         mismatches.hear(b"L2" + bytes([version]), bytes(6), now)
-    assert [remedy in text for text in (*logged, *mismatches.told(2))] == [True, True]
+    assert [remedy in text for text in (*logged, *mismatches.status_texts(2))] == [True, True]
