@@ -10,8 +10,8 @@ from typing import NamedTuple
 import msgspec
 from blake3 import blake3
 
+from .attribute_clock import attribute_clock
 from .entry import MOVED, Entry, Kind, owner_xattrs
-from .generations import generation
 from .paths import MAX_NAME, TreePath, child_path, name, parent
 from .rights_merge import narrowed_copy, with_merged_rights
 from .rights_version import has_seen_content, is_changed_in_place, rights, with_merge_mark
@@ -58,16 +58,17 @@ def precedence(entry: Entry) -> tuple[object, ...]:
     """The sort key of the winner rule: of concurrent versions, the greatest wins.
 
     A directory beats a file, a file beats a link, and everything beats a deletion. Then a written version beats a found
-    one (decision 72), then a directory's higher generation wins, then the newer modification time, then the greater
-    dot. If two contents have the same dot, which only a faulty node causes, the content and the attributes decide.
+    one (decision 72), then a directory's higher attribute clock wins, then the newer modification time, then the
+    greater dot. If two contents have the same dot, which only a faulty node causes, the content and the attributes
+    decide.
 
-    Of the version vector, only the generation counts, and that never falls. So a winner still wins the same comparisons
-    after a merge has extended its vector.
+    Of the version vector, only the attribute clock counts, and that never falls. So a winner still wins the same
+    comparisons after a merge has extended its vector.
     """
     return (
         _RANK.get(entry.kind, _SPECIAL),
         not entry.found,
-        generation(entry),
+        attribute_clock(entry),
         entry.mtime_ns,
         entry.dot,
         entry.content,

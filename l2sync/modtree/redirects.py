@@ -13,9 +13,9 @@ from typing import NamedTuple
 from blake3 import blake3
 from msgspec.structs import replace
 
+from .attribute_clock import FILE_IDS, writes
 from .entry import CONTENT_NAME, DELETED_NAME, MOVED, POINTER_STRIDE, Entry, Kind, Observation, as_written, to_entry
 from .exclude_rules import MAX_BYTES, ExcludeRules
-from .generations import FILE_IDS, writes
 from .paths import InvalidPath, TreePath, covers, tree_path
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
 

@@ -10,8 +10,8 @@ import stat
 import msgspec
 from blake3 import blake3
 
+from .attribute_clock import has_closing, is_deliberate, lacks_closing
 from .entry import CONTENT_NAME, Entry, Kind
-from .generations import has_closing, is_deliberate, lacks_closing
 from .opened_directory import is_closed, opens
 
 _UNKNOWN = 2

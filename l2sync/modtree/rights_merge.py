@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from .access import Access
 from .acl import with_mode
+from .attribute_clock import was_directory_since, writes
 from .entry import Entry, Kind
-from .generations import was_directory_since, writes
 from .opened_directory import opens
 from .permissions import SET_ID, intersection, union, with_access
 from .replicas import lineage

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from .access import Access
 from .acl import ACLS
+from .attribute_clock import FILE_IDS
 from .entry import OWNER_NAMES, Entry, Kind, Observation, had_other_acl
-from .generations import FILE_IDS
 from .permissions import confined, revokes, with_access
 from .replicas import lineage
 from .version import MOST_COUNT, MOST_DOTS, VersionVector

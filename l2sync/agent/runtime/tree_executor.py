@@ -237,11 +237,11 @@ class TreeExecutor:
         self.store.note_together(effect.wall)
 
     def _store_positions(self, effect: StorePositions) -> None:
-        """Write the positions, and begin a new generation: an older copy of the tree must not pass for them."""
+        """Write the positions, and begin a new revision: an older copy of the tree must not pass for them."""
 
         def work() -> None:
             with self.store.checked_once():
-                self.store.guard.begin_generation(lambda: write_positions(self.store.index, effect.positions))
+                self.store.guard.begin_revision(lambda: write_positions(self.store.index, effect.positions))
 
         self.jobs.do(
             work,

@@ -12,7 +12,7 @@ from functools import cache
 from itertools import chain
 
 from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, only_time, pack_entry, parent, to_entry
-from l2sync.modtree.generations import with_generation
+from l2sync.modtree.attribute_clock import with_attribute_clock
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.packed_entries import Item, PackedEntries
 from l2sync.modtree.rights_version import with_rights_version
@@ -80,7 +80,7 @@ class RestoreCommits(Component):
             entry = to_entry(seen, old, *counter.next_dot(path, old, is_pointer), self.ctx.name)
             entry = with_rights_version(entry, old)
             if entry.kind is Kind.DIR:
-                entry = with_generation(entry, old, bool(shared.setup.exclude))
+                entry = with_attribute_clock(entry, old, bool(shared.setup.exclude))
             items.append(entry if is_pointer else pack_entry(entry))
         counter.end_scan()
         return PackedEntries.of(items)

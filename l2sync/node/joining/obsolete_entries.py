@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from l2sync.modtree import Entry, Kind, Resolution, as_written
+from l2sync.modtree.attribute_clock import writes
 from l2sync.modtree.entry import host_of
-from l2sync.modtree.generations import writes
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, merge_concurrent
 from l2sync.modtree.restriction_marks import restriction_marks

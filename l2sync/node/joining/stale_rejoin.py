@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Entry, Kind, ModTree, Order, TreePath, ancestors, as_written
-from l2sync.modtree.generations import writes
+from l2sync.modtree.attribute_clock import writes
 from l2sync.modtree.replicas import lineage
 
 _NAMED = 5

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, as_written, merge, name, parent
 from l2sync.modtree.access import Access, lets_in_more
 from l2sync.modtree.acl import READ, SEARCH, WRITE
-from l2sync.modtree.generations import writes
+from l2sync.modtree.attribute_clock import writes
 from l2sync.modtree.opened_directory import as_directory, is_closed
 from l2sync.modtree.order import MAX_RENAMED
 from l2sync.modtree.packed_entries import PackedEntries

@@ -12,7 +12,7 @@ from l2sync.modtree import (
     VersionVector,
     directories_above,
 )
-from l2sync.modtree.generations import lacks_closing
+from l2sync.modtree.attribute_clock import lacks_closing
 from l2sync.modtree.opened_directory import is_closed
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replaced_directory import is_provisional, kept_closed

@@ -10,7 +10,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline
 from l2sync.frames import Digests
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, as_written, covers, merge, parent
-from l2sync.modtree.generations import is_deliberate
+from l2sync.modtree.attribute_clock import is_deliberate
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.opened_directory import FILES, as_directory, opens
 from l2sync.modtree.packed_entries import PackedEntries

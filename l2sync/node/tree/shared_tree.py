@@ -26,8 +26,8 @@ from l2sync.modtree import (
     merge,
     to_entry,
 )
+from l2sync.modtree.attribute_clock import with_attribute_clock
 from l2sync.modtree.codec import RIGHTS_AT, pack_deletions, pack_scanned, with_dots
-from l2sync.modtree.generations import with_generation
 from l2sync.modtree.order import follows_pointer
 from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries, is_deletion
 from l2sync.modtree.packed_merge import SAME_STATE, Comparison, with_joined_versions
@@ -386,7 +386,7 @@ class SharedTree:
         if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
             entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
         if entry.kind is Kind.DIR:
-            entry = with_generation(entry, old, bool(self.setup.exclude))
+            entry = with_attribute_clock(entry, old, bool(self.setup.exclude))
         elif seen.path in self.new_names and entry.kind in (Kind.TOMBSTONE, Kind.LINK):
             entry = with_redirect(entry, self.new_names[seen.path], self.setup.exclude, wall)
         if old is not None:

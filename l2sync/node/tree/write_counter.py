@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from l2sync.modtree import POINTER_STRIDE, Entry, ModTree, TreePath, VersionVector
-from l2sync.modtree.generations import with_reissued_closings
+from l2sync.modtree.attribute_clock import with_reissued_closings
 from l2sync.modtree.replicas import STEP_BYTES, lineage, successor
 from l2sync.modtree.rights_version import with_reissued_marks
 from l2sync.modtree.version import MOST_COUNT, MOST_DOTS

@@ -24,7 +24,7 @@ class FormerMarker(NamedTuple):
     """A marker that was replaced, and the content that `.l2sync/written` had then."""
 
     mark: bytes
-    generation: int
+    revision: int
     written: bytes
 
 

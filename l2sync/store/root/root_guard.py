@@ -36,8 +36,8 @@ _LATER_MARK = re.compile(rb"[0-9a-f]{32} \d+ ([2-9]|[1-9]\d{1,2})(?: .*)?", re.D
 _REPLICA = re.compile(rb"[0-9a-f]{16}")
 _WRITTEN = b"written"
 _PROBE = b"probe"
-GENERATION_S = 60.0
-"""Least time between two generations, in seconds. Within one generation, an older state can't be recognised."""
+REVISION_S = 60.0
+"""Least time between two revisions, in seconds. Within one revision, an older state can't be recognised."""
 RESERVE = 128 << 10
 """Free bytes below which a file system counts as full."""
 _FULL = "no space left on the tree's file system"
@@ -54,6 +54,8 @@ At other paths, these errors may concern that path alone.
 """
 _HOME = "home"
 _PAUSED = "paused_until"
+_REVISION = "generation"
+"""The index's key for the revision: a number that marker and index count up together, so that the older one shows."""
 _MOST_NEWS = 16
 _SAME_ROOT = (
     "the root is the same directory as before. If a command has removed that directory, as rsync --delete does, "
@@ -123,7 +125,7 @@ class RootGuard:
         self.outdated = False
         """Whether the index is older than the tree."""
         self._stale = False
-        self._advanced = -GENERATION_S
+        self._advanced = -REVISION_S
         self.lost = index.meta("lost") == "1"
         """Whether the index replaces a lost one, and the tree hasn't been in sync since."""
         self.room = (0, 0)
@@ -262,11 +264,11 @@ class RootGuard:
     def _check_marker(self, beneath: Beneath) -> None:
         """Check the marker. It tells the tree from the empty directory that an unmounted disk leaves."""
         wanted = (self._index.meta("marker") or "").encode()
-        found, generation = _read_marker(beneath)
+        found, revision = _read_marker(beneath)
         if found not in (None, wanted) and self._reclaim(beneath, wanted):
-            found, generation = _read_marker(beneath)
+            found, revision = _read_marker(beneath)
         if found == wanted:
-            self._check_generation(beneath, generation)
+            self._check_revision(beneath, revision)
             self._note_home(beneath)
             return
         known = self._marked is beneath or (self._home is not None and self._home.has_changed(beneath.fd))
@@ -276,7 +278,7 @@ class RootGuard:
             what = "has no marker" if found is None else "has the marker of another tree"
             raise Paused(f"the root {self.root} {what}: is its disk mounted?", held=True)
         if found is not None:
-            self._keep_former(beneath, FormerMarker(found, generation, self._read_written()))
+            self._keep_former(beneath, FormerMarker(found, revision, self._read_written()))
             self._index.set_meta("lost", "1")
             self.lost = True
         else:
@@ -313,14 +315,14 @@ class RootGuard:
     def _reclaim(self, beneath: Beneath, wanted: bytes) -> bool:
         """Put this index's marker back, if it is a former one of the root. Returns whether it was. Raises Paused.
 
-        Generation and counter return as they were, so an older index or an older tree is still recognised.
+        Revision and counter return as they were, so an older index or an older tree is still recognised.
         """
         markers = read_former(beneath.home.private)
         if (own := next((one for one in reversed(markers) if one.mark == wanted), None)) is None:
             return False
         try:
             self._write_written(own.written + b"\n", whole=True)
-            write_mark(beneath.home, b"%s %d" % (own.mark, own.generation))
+            write_mark(beneath.home, b"%s %d" % (own.mark, own.revision))
             write_former(beneath.home.private, [one for one in markers if one.mark != wanted])
         except OSError as error:
             raise Paused(self.reason(error) or f"the root's marker cannot be written: {error.strerror}") from error
@@ -356,14 +358,14 @@ class RootGuard:
             self._index.set_meta(_HOME, str(found))
         self._marked, self._noted = beneath, inode
 
-    def _check_generation(self, beneath: Beneath, found: int) -> None:
-        """Compare the generations of marker and index: the lower one is from an earlier time."""
-        known = self._generation
+    def _check_revision(self, beneath: Beneath, found: int) -> None:
+        """Compare the revisions of marker and index: the lower one is from an earlier time."""
+        known = self._revision
         if found == known:
             return
         if found > known:
             self.outdated = True
-            self._index.set_meta("generation", str(found))
+            self._index.set_meta(_REVISION, str(found))
         elif found == known - 1 and self._index.meta("advancing") == "1":
             self._mark(beneath)
             self._index.set_meta("advancing", "0")
@@ -375,7 +377,7 @@ class RootGuard:
         """Write the index's replica and counter beside the tree. So an older index is recognised, however young it is
         (decision 37).
 
-        This isn't synced: if power and state are lost together, the generation tells.
+        This isn't synced: if power and state are lost together, the revision tells.
         """
         with suppress(OSError):
             self._write_written(b"%016x %020d\n" % (self._index.replica, self._index.counter))
@@ -417,8 +419,8 @@ class RootGuard:
         return self.outdated
 
     @property
-    def _generation(self) -> int:
-        return int(self._index.meta("generation") or 0)
+    def _revision(self) -> int:
+        return int(self._index.meta(_REVISION) or 0)
 
     def changed(self) -> None:
         """Note that the index has changed, so that a snapshot of the tree from before is older."""
@@ -426,12 +428,12 @@ class RootGuard:
         self.advance()
 
     def advance(self) -> None:
-        """Begin a new generation if the index has changed and the last one is old enough. Raises Paused."""
-        if self._stale and time.monotonic() - self._advanced >= GENERATION_S and self._beneath is not None:
-            self.begin_generation()
+        """Begin a new revision if the index has changed and the last one is old enough. Raises Paused."""
+        if self._stale and time.monotonic() - self._advanced >= REVISION_S and self._beneath is not None:
+            self.begin_revision()
 
-    def begin_generation(self, write: Callable[[], None] | None = None) -> None:
-        """Begin a new generation now. The root must be open. Raises Paused.
+    def begin_revision(self, write: Callable[[], None] | None = None) -> None:
+        """Begin a new revision now. The root must be open. Raises Paused.
 
         What ``write`` writes to the index becomes durable only when every earlier copy of the tree counts as older.
         """
@@ -439,7 +441,7 @@ class RootGuard:
         self._stale, self._advanced = False, time.monotonic()
         with self._index.transaction():
             self._index.set_meta("advancing", "1")
-            self._index.set_meta("generation", str(self._generation + 1))
+            self._index.set_meta(_REVISION, str(self._revision + 1))
         self._mark(self._beneath)
         with self._index.transaction():
             self._index.set_meta("advancing", "0")
@@ -448,7 +450,7 @@ class RootGuard:
 
     def _mark(self, beneath: Beneath) -> None:
         try:
-            write_mark(beneath.home, b"%s %d" % ((self._index.meta("marker") or "").encode(), self._generation))
+            write_mark(beneath.home, b"%s %d" % ((self._index.meta("marker") or "").encode(), self._revision))
         except OSError as error:
             raise Paused(self.reason(error) or f"the root's marker cannot be written: {error.strerror}") from error
 
@@ -462,7 +464,7 @@ class RootGuard:
 
 
 def _read_marker(beneath: Beneath) -> tuple[bytes | None, int]:
-    """The marker's id and generation; None and 0 if there is no valid marker. Raises Paused."""
+    """The marker's id and revision; None and 0 if there is no valid marker. Raises Paused."""
     try:
         found = read_mark(beneath.home)
     except OSError as error:
@@ -471,5 +473,5 @@ def _read_marker(beneath: Beneath) -> tuple[bytes | None, int]:
         if later := _LATER_MARK.fullmatch(found or b""):
             raise Paused(str(LaterFormat(f"the directory {PRIVATE.decode()}", int(later[1]), _FORMAT)))
         return None, 0
-    mark, _, generation = found.partition(b" ")
-    return mark, int(generation) if generation.isdigit() else 0
+    mark, _, revision = found.partition(b" ")
+    return mark, int(revision) if revision.isdigit() else 0

@@ -204,14 +204,20 @@ def _saw(one: Entry, other: Entry) -> bool:
     return one.dot != other.dot and dict(one.version.dots).get(replica, 0) >= counter
 
 
-def _generation(entry: Entry) -> int:
+def _attribute_clock(entry: Entry) -> int:
     """How often the attributes of a directory at this path had been changed."""
     return entry.version.counter((1 << 64) - 1)
 
 
 def _rank(entry: Entry) -> tuple[object, ...]:
     kinds = {Kind.DIR: 4, Kind.FILE: 3, Kind.LINK: 2, Kind.TOMBSTONE: 0}
-    return kinds[entry.kind], not entry.found, _generation(entry) * (entry.kind is Kind.DIR), entry.mtime_ns, entry.dot
+    return (
+        kinds[entry.kind],
+        not entry.found,
+        _attribute_clock(entry) * (entry.kind is Kind.DIR),
+        entry.mtime_ns,
+        entry.dot,
+    )
 
 
 def _beat(one: Entry, other: Entry, written: dict[tuple[int, int], Entry]) -> bool:
@@ -239,7 +245,7 @@ def _outlived(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
 
 
 def _inherited_a_lead(world: World, stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
-    """Whether a directory outranks the wanted one with the generation of a version that it beats regardless of that.
+    """Whether a directory outranks the wanted one with the clock of a version that it beats regardless of that.
 
     A replaced version counts only if the directory has met it before the wanted one.
     """

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from l2sync.modtree import Entry, Kind, Observation, merge, to_entry
-from l2sync.modtree.generations import with_generation
+from l2sync.modtree.attribute_clock import with_attribute_clock
 from l2sync.modtree.rights_version import with_rights_version
 
 from .make import file, folder, nothing
@@ -46,7 +46,7 @@ def _version(seen: Observation, old: Entry | None, host: int, in_place: bool) ->
     replica = host << 40
     number = 1 if old is None else old.version.counter(replica) + 2 | 1
     entry = with_rights_version(to_entry(seen, old, replica, number, f"web{host}"), old, in_place)
-    return with_generation(entry, old)
+    return with_attribute_clock(entry, old)
 
 
 def resolved(one, other):

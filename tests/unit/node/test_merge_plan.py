@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, copy_of, lingering
+from l2sync.modtree.attribute_clock import has_closing, with_attribute_clock
 from l2sync.modtree.entry import tombstone_xattrs
-from l2sync.modtree.generations import has_closing, with_generation
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.renames import are_copies
 from l2sync.modtree.replaced_directory import kept_closed
@@ -132,7 +132,7 @@ def test_a_closed_directory_stays_closed_if_the_file_in_its_place_is_deleted_aga
 @pytest.mark.parametrize(("here", "mode"), [("the directory", 0o700), ("the tombstone", 0o750)])
 def test_a_replaced_directory_lingers_with_the_latest_rights_that_a_host_still_has(here, mode) -> None:
     outdated = replace(written(folder(b"d")), mode=0o750, uid=33, gid=33)
-    narrowed = with_generation(replace(written(folder(b"d"), by=2, over=outdated), mode=0o700), outdated)
+    narrowed = with_attribute_clock(replace(written(folder(b"d"), by=2, over=outdated), mode=0o700), outdated)
     gone, content = _replaced_and_deleted(narrowed), written(file(b"d/secret", b"old"), count=2)
     if here == "the directory":
         plan = planned(tree_of([narrowed]), [kept_closed(lingering(gone), outdated), content])
@@ -146,7 +146,7 @@ def test_a_replaced_directory_lingers_with_the_latest_rights_that_a_host_still_h
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_a_replaced_directory_is_private_until_a_host_that_missed_the_closing_tells_its_rights(is_deleted) -> None:
     missed, content = replace(written(folder(b"d")), uid=33), written(file(b"d/secret", b"old"), count=2)
-    closed = with_generation(replace(written(folder(b"d"), by=2, over=missed), mode=0o700, uid=33), missed)
+    closed = with_attribute_clock(replace(written(folder(b"d"), by=2, over=missed), mode=0o700, uid=33), missed)
     last = written(file(b"d", b"new"), by=2, count=2, over=closed)
     if is_deleted:
         last = replace(_replaced_and_deleted(closed), xattrs=tombstone_xattrs(last))
@@ -162,10 +162,10 @@ def test_a_replaced_directory_is_private_until_a_host_that_missed_the_closing_te
 
 
 def test_an_open_directory_in_place_of_a_file_ends_the_closing_of_the_one_before() -> None:
-    closed = with_generation(replace(written(folder(b"d")), mode=0o700), None)
+    closed = with_attribute_clock(replace(written(folder(b"d")), mode=0o700), None)
     between = written(file(b"d"), count=2, over=closed)
     assert has_closing(between)
-    assert not has_closing(with_generation(written(folder(b"d"), count=3, over=between), between))
+    assert not has_closing(with_attribute_clock(written(folder(b"d"), count=3, over=between), between))
 
 
 def test_a_directory_that_lingers_in_place_of_a_deleted_link_is_not_writable_for_all() -> None:
@@ -176,9 +176,9 @@ def test_a_directory_that_lingers_in_place_of_a_deleted_link_is_not_writable_for
 
 @pytest.mark.parametrize(("by_a_user", "mode"), [(True, 0o755), (False, 0o700)])
 def test_a_deleted_directory_lingers_open_only_if_a_user_has_opened_it(by_a_user, mode) -> None:
-    closed = with_generation(replace(written(folder(b"d")), mode=0o700), None)
+    closed = with_attribute_clock(replace(written(folder(b"d")), mode=0o700), None)
     last = written(folder(b"d") if by_a_user else file(b"d"), by=2, over=closed)
-    gone = replace(written(nothing(b"d"), by=2, count=2, over=with_generation(last, closed)), xattrs=())
+    gone = replace(written(nothing(b"d"), by=2, count=2, over=with_attribute_clock(last, closed)), xattrs=())
     plan = planned(tree_of([gone]), [written(file(b"d/f"), count=2)])
     keep_closed(plan, [closed])
     assert plan.targets[closed.path].mode == mode
@@ -187,7 +187,7 @@ def test_a_deleted_directory_lingers_open_only_if_a_user_has_opened_it(by_a_user
 @pytest.mark.parametrize("former", range(1001, 1009))
 def test_the_current_owner_of_a_replaced_directory_beats_a_former_one(former) -> None:
     outdated = replace(written(folder(b"d")), mode=0o700, uid=former)
-    current = with_generation(replace(written(folder(b"d"), by=2, over=outdated), mode=0o700, uid=33), outdated)
+    current = with_attribute_clock(replace(written(folder(b"d"), by=2, over=outdated), mode=0o700, uid=33), outdated)
     lingers = lingering(_replaced_and_deleted(current))
     stale, right = kept_closed(lingers, outdated), kept_closed(lingers, current)
     assert (stale.uid, right.uid) == (former, 33)

@@ -20,7 +20,7 @@ ORDER = TreePath(b"order")
 
 def store_positions(replica: Replica) -> None:
     with replica.store.checked_once():
-        replica.store.guard.begin_generation(lambda: write_positions(replica.store.index, POSITIONS))
+        replica.store.guard.begin_revision(lambda: write_positions(replica.store.index, POSITIONS))
 
 
 @pytest.fixture

@@ -128,9 +128,9 @@ def test_a_path_that_got_another_entry_meanwhile_is_not_forgotten(replica: Make)
     assert not made.entries[gone.path].deleted
 
 
-def in_two_generations(made: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
+def in_two_revisions(made: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
     """Something is learned again and again, with minutes in between."""
-    monkeypatch.setattr(root_guard, "GENERATION_S", 0.0)
+    monkeypatch.setattr(root_guard, "REVISION_S", 0.0)
     for number in range(2):
         (made.root / f"later{number}").write_text("later")
         made.scan()
@@ -140,7 +140,7 @@ def test_a_tree_that_returns_from_a_snapshot_is_held(replica: Make, monkeypatch:
     made = filled(replica)
     snapshot = made.root.with_name("snapshot")
     shutil.copytree(made.root, snapshot)
-    in_two_generations(made, monkeypatch)
+    in_two_revisions(made, monkeypatch)
     shutil.rmtree(made.root)
     os.rename(snapshot, made.root)
     assert "older state" in (made.store.health() or "") and made.store.held
@@ -172,7 +172,7 @@ def test_a_state_that_returns_from_a_backup_writes_under_another_number(
     replica: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = filled(replica)
-    before = back_from_a_backup(made, lambda: in_two_generations(made, monkeypatch))
+    before = back_from_a_backup(made, lambda: in_two_revisions(made, monkeypatch))
     assert made.store.outdated and made.store.replica != before and made.store.counter == 0
     made.scan()
     made.reopen()
@@ -182,11 +182,11 @@ def test_a_state_that_returns_from_a_backup_writes_under_another_number(
 def test_a_state_that_returns_from_a_backup_of_a_moment_ago_is_known_too(replica: Make) -> None:
     made = filled(replica)
 
-    def write_in_the_same_generation() -> None:
+    def write_in_the_same_revision() -> None:
         (made.root / "later").write_text("later")
         made.scan()
 
-    before = back_from_a_backup(made, write_in_the_same_generation)
+    before = back_from_a_backup(made, write_in_the_same_revision)
     assert made.store.outdated and made.store.replica != before
     made.scan()
     made.reopen()
@@ -201,11 +201,11 @@ def test_a_note_of_the_counter_that_says_nothing_is_passed_over(replica: Make, n
     assert not made.store.outdated and made.store.health() is None
 
 
-def test_a_crash_while_a_generation_begins_is_no_return_from_the_past(
+def test_a_crash_while_a_revision_begins_is_no_return_from_the_past(
     replica: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = filled(replica)
-    in_two_generations(made, monkeypatch)
+    in_two_revisions(made, monkeypatch)
     mark = (made.root / ".l2sync/id").read_bytes()
     (made.root / "last").write_text("last")
 
@@ -223,7 +223,7 @@ def test_a_crash_while_a_generation_begins_is_no_return_from_the_past(
     assert made.store.health() is None
 
 
-def test_generations_do_not_come_faster_than_they_should(replica: Make) -> None:
+def test_revisions_do_not_come_faster_than_they_should(replica: Make) -> None:
     made = filled(replica)
     mark = (made.root / ".l2sync/id").read_bytes()
     (made.root / "f").write_text("changed")

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from l2sync.modtree import VersionVector, merge
-from l2sync.modtree.generations import is_deliberate, with_generation
+from l2sync.modtree.attribute_clock import is_deliberate, with_attribute_clock
 from l2sync.modtree.version import MOST_DOTS
 
 from .make import file, folder, written
@@ -17,7 +17,7 @@ A, B, C = (number << 40 for number in (1, 2, 3))
 def chmod(old, by, count, *modes):
     """The last of a replica's versions with these modes. ``count``: the number of its first write."""
     for number, mode in enumerate(modes, count):
-        old = with_generation(written(replace(folder(b"d"), mode=mode), by, number, old), old)
+        old = with_attribute_clock(written(replace(folder(b"d"), mode=mode), by, number, old), old)
     return old
 
 

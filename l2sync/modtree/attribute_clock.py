@@ -1,6 +1,6 @@
-"""The generation of a directory: a Lamport clock that counts the changes of its attributes (decision 16).
+"""The attribute clock of a directory: a Lamport clock that counts the changes of its attributes (decision 16).
 
-Each new or deleted file gives its directory a new version with a later time. The generation keeps that version from
+Each new or deleted file gives its directory a new version with a later time. The clock keeps that version from
 undoing a concurrent ``chmod``, ``chown`` or ``setfacl``. It is a counter in the version vector, under a reserved
 replica id, so agents that know nothing of it pass it on.
 
@@ -19,10 +19,10 @@ from .entry import Entry, Kind
 from .opened_directory import is_closed
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
 
-_GENERATION = (1 << 64) - 1
+_CLOCK = (1 << 64) - 1
 """No index has this id, or those below: theirs are less than 2^63 + 2^36."""
-_OPENED = _GENERATION - 1
-"""Its counter is the generation in which a user last opened the directory."""
+_OPENED = _CLOCK - 1
+"""Its counter is the value of the attribute clock when a user last opened the directory."""
 _CLOSINGS = range((1 << 64) - (1 << 29), _OPENED)
 """The ids of closings."""
 FILE_IDS = range((1 << 64) - (1 << 30), _CLOSINGS.start)
@@ -30,19 +30,19 @@ FILE_IDS = range((1 << 64) - (1 << 30), _CLOSINGS.start)
 _GROUP_AND_OTHERS = 0o055
 
 
-def generation(entry: Entry) -> int:
-    """The generation of a directory; 0 for any other entry."""
-    return entry.version.counter(_GENERATION) if entry.kind is Kind.DIR else 0
+def attribute_clock(entry: Entry) -> int:
+    """The attribute clock of a directory; 0 for any other entry."""
+    return entry.version.counter(_CLOCK) if entry.kind is Kind.DIR else 0
 
 
 def was_directory_since(entry: Entry, other: Entry) -> bool:
-    """Whether a version includes a generation that the other lacks, whatever their kinds are now."""
-    return entry.version.counter(_GENERATION) > other.version.counter(_GENERATION)
+    """Whether a version has a higher attribute clock than the other, whatever their kinds are now."""
+    return entry.version.counter(_CLOCK) > other.version.counter(_CLOCK)
 
 
 def is_deliberate(closed: Entry, opened: Entry) -> bool:
     """Whether a user has opened a directory after all its closings. Else the closed one has only lost a conflict."""
-    if not closed.version.dots or opened.version.counter(_OPENED) <= generation(closed):
+    if not closed.version.dots or opened.version.counter(_OPENED) <= attribute_clock(closed):
         return False
     if not is_closed(opened) and _closings(opened.version):  # it has beaten what the user opened to fewer
         return False
@@ -59,8 +59,8 @@ def lacks_closing(directory: Entry, later: Entry) -> bool:
     return any(directory.version.counter(replica) < counter for replica, counter in _closings(later.version))
 
 
-def with_generation(new: Entry, old: Entry | None, is_partial: bool = False) -> Entry:
-    """A write over ``old``, in the next generation if it gives a directory other attributes.
+def with_attribute_clock(new: Entry, old: Entry | None, is_partial: bool = False) -> Entry:
+    """A write over ``old``, with the attribute clock advanced if it gives a directory other attributes.
 
     ``is_partial``: the writer excludes paths. Its user may not know all the content, so no opening `is_deliberate`.
     """
@@ -68,10 +68,10 @@ def with_generation(new: Entry, old: Entry | None, is_partial: bool = False) -> 
         return new
     version = new.version
     if old is not None and _attributes(new) != _attributes(old):
-        count = min(old.version.counter(_GENERATION) + 1, MOST_COUNT)
+        count = min(old.version.counter(_CLOCK) + 1, MOST_COUNT)
         if len(old.version.dots) >= MOST_DOTS // 2:
             count = max(count, new.dot[1])  # a full vector drops its lowest counters
-        version = version.advance(_GENERATION, count)
+        version = version.advance(_CLOCK, count)
         is_reopened = old.kind not in (Kind.DIR, Kind.TOMBSTONE) and has_closing(old) and not is_closed(new)
         is_opened = _may_open(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new)
         if (is_reopened or is_opened) and not is_partial:
