@@ -413,7 +413,7 @@ class TreeStore:
 
         Nobody saw a user delete them (decision 73).
         """
-        return self._last.unwitnessed
+        return self._last.unwatched
 
     @property
     def warnings(self) -> tuple[str, ...]:

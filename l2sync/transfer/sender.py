@@ -20,8 +20,9 @@ _MOST_CONTENT = 512 << 10
 _NEARLY_FULL = 8
 """With less than this part of a generation left, no chunk is split: receivers would have to copy its halves."""
 _GATHER = 4 * MS
-_PROBE_FIRST = 40 * MS
-_PROBE_MOST = 500 * MS
+_POLL_FIRST = 40 * MS
+_POLL_MOST = 500 * MS
+"""A poll is one more symbol that makes silent receivers report their progress. Its delay doubles up to this (ns)."""
 
 
 @dataclass(slots=True)
@@ -92,7 +93,7 @@ class BatchSender:
         self.next_generation = 0
         """The number of the next generation. Receivers ignore a number that they have finished."""
         self._last_sent = 0
-        self._probe_after = _PROBE_FIRST
+        self._poll_after = _POLL_FIRST
         self._current: Generation | None = None
 
     # --- what is wanted ---------------------------------------------------------------------------
@@ -110,7 +111,7 @@ class BatchSender:
                 if index not in self._in_open or index in self._torn:
                     self._add(index)
         # If nothing new is wanted, the receiver got none of what was sent. One more symbol makes all report losses.
-        self._probe_after = _PROBE_FIRST if self.unsent or len(self._wanted) > before else _GATHER
+        self._poll_after = _POLL_FIRST if self.unsent or len(self._wanted) > before else _GATHER
 
     def push(self, indexes: Iterable[int]) -> None:
         """Send these chunks before anyone asks for them."""
@@ -228,9 +229,9 @@ class BatchSender:
                 break  # it waits: receivers needn't copy a generation that comes in one span
             count = min(current.k - current.next_symbol, -(-budget // current.symbol_size))
             budget -= self._emit(current, count, spans, first_serial)
-        if not spans and self._probe_due(now):
+        if not spans and self._poll_due(now):
             generation = next(reversed(self._open.values()))
-            self._probe_after = min(self._probe_after * 2, _PROBE_MOST)
+            self._poll_after = min(self._poll_after * 2, _POLL_MOST)
             self._emit(generation, 1, spans, first_serial)
         if spans:
             self._last_sent = now
@@ -241,7 +242,7 @@ class BatchSender:
         spans += generation.spans(self.batch, count, serial)
         generation.serials.append(range(serial, serial + count))
         generation.confirmed.clear()
-        if generation is self._current and not generation.first_pass:  # a probe may be its last symbol, too
+        if generation is self._current and not generation.first_pass:  # a poll may be its last symbol, too
             self._current = None
         return count * generation.symbol_size
 
@@ -305,7 +306,7 @@ class BatchSender:
                     generation.confirmed.add(peer)
                 self._close_if_done(generation)
         if progress:
-            self._probe_after = _PROBE_FIRST
+            self._poll_after = _POLL_FIRST
 
     def _newest_seen(self, report: Repair) -> int:
         """The newest generation that a report proves its receiver to know of. It names no losses of newer ones."""
@@ -351,8 +352,8 @@ class BatchSender:
     def _full(self) -> bool:
         return bool(self._open) and self.next_generation - next(iter(self._open)) >= _MOST_OPEN
 
-    def _probe_due(self, now: int) -> bool:
-        return bool(self._open and self._peers and now - self._last_sent >= self._probe_after)
+    def _poll_due(self, now: int) -> bool:
+        return bool(self._open and self._peers and now - self._last_sent >= self._poll_after)
 
     @property
     def unsent(self) -> bool:
@@ -368,9 +369,9 @@ class BatchSender:
         return next(iter(self._wanted)) in self._supplied
 
     def next_deadline(self) -> int | None:
-        """When a repair or a probe is due (ns); None if none is. For new data see `sendable`."""
+        """When a repair or a poll is due (ns); None if none is. For new data see `sendable`."""
         due = min((g.repair_at for g in self._open.values() if g.repair_at is not None), default=None)
         if self._open and self._peers:
-            probe = self._last_sent + self._probe_after
-            due = probe if due is None else min(due, probe)
+            poll = self._last_sent + self._poll_after
+            due = poll if due is None else min(due, poll)
         return due

@@ -80,7 +80,7 @@ def test_after_a_kill_only_the_writes_that_no_peer_has_confirmed_get_a_new_dot(c
     made.flush()
     made.judge()
     assert indexed(host, b"confirmed") == confirmed
-    # On a slow machine the first run may have lost its witness, and reissued the write itself.
+    # On a slow machine the first run may have lost its confirmer, and reissued the write itself.
     assert indexed(peer, b"provisional").version.counter(confirmed.dot[0]) < provisional.dot[1]
     assert indexed(peer, b"provisional").same_state(provisional)
 

@@ -58,7 +58,7 @@ class RealDisk:
         told = api.Observed(_NAME, tuple(found), whole, dict(self.store.unreadable), more)
         rewritten = frozenset(rewritten_paths(self.store.take_scan_result()))
         deferred = frozenset(self.store.unsettled)
-        return replace(told, unwitnessed=self.store.unwitnessed, rewritten=rewritten, deferred=deferred)
+        return replace(told, unwatched=self.store.unwitnessed, rewritten=rewritten, deferred=deferred)
 
     def handle(self, request: object) -> object | None:
         """Carry out one request; returns the event that answers it."""

@@ -69,19 +69,19 @@ def test_a_memory_rollback_that_no_peer_notices_loses_nothing(size, seed):
 @pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
 def test_the_only_peer_that_has_the_lost_save_may_return_much_later(memory):
     world = cluster(3)
-    host, witness, other = world.hosts
+    host, confirmer, other = world.hosts
     world.kill(other)
     world.run(5 * SECOND)
     snapshot = host.snapshot()
     save(world, host, b"index.html", b"reached one")
     settled(world)
-    world.kill(witness)
+    world.kill(confirmer)
     roll_back(world, host, snapshot, memory)
     world.start(other)
     for number in range(20):
         save(world, host, b"index.html", b"after %d" % number)
     assert converged(world) == [b"after 19"]
-    world.start(witness)
+    world.start(confirmer)
     assert converged(world) == [b"after 19", b"reached one"]
 
 
@@ -110,7 +110,7 @@ def test_a_snapshot_of_a_host_that_is_cut_off(memory, before, after):
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("end", ["clock jump", "shutdown", "kill", "error", "error and kill"])
-@pytest.mark.parametrize("alone", [False, True], ids=["with a witness", "alone in the snapshot"])
+@pytest.mark.parametrize("alone", [False, True], ids=["with a confirmer", "alone in the snapshot"])
 @pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 1), (2, 2)])
 def test_saves_after_a_memory_rollback_outlast_the_end_of_the_session(end, alone, before, after):
     world = cluster()
@@ -253,23 +253,23 @@ def test_vectors_do_not_grow_while_the_hosts_stay_online():
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(3))
-def test_a_peer_that_is_met_just_after_a_memory_rollback_is_no_witness(seed):
+def test_a_peer_that_is_met_just_after_a_memory_rollback_is_no_confirmer(seed):
     world = cluster(3, seed)
-    host, witness, other = world.hosts
+    host, confirmer, other = world.hosts
     world.kill(other)
     world.run(5 * SECOND)
     save(world, host, b"missed", b"the other host asks for this")
     snapshot = host.snapshot()
     save(world, host, b"index.html", b"reached one")
     settled(world)
-    world.kill(witness)
-    # The other host replies while the witness still counts as online
+    world.kill(confirmer)
+    # The other host replies while the confirmer still counts as online
     world.start(other)
     roll_back(world, host, snapshot, memory=True)
     assert converged(world) == [b"edit 2", b"the other host asks for this"]
     for number in range(3):
         save(world, host, b"index.html", b"after %d" % number)
-    world.start(witness)
+    world.start(confirmer)
     assert converged(world) == [b"after 2", b"reached one", b"the other host asks for this"]
 
 

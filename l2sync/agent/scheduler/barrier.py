@@ -120,7 +120,7 @@ class HeldResults:
             observations=tuple(change.seen for change in changes),
             whole=whole,
             looked=None if whole or not looked else tuple(set().union(*looked) - late),
-            unwitnessed=frozenset().union(*(event.unwitnessed for event in self.events)),
+            unwatched=frozenset().union(*(event.unwatched for event in self.events)),
             renamed=frozenset(change.seen.path for change in changes if change.renamed),
             rewritten=frozenset(self._rewritten & self.changes.keys()),
         )

@@ -410,7 +410,7 @@ class Scheduler:
             report.unreadable,
             report.more,
             None if scan.paths is None or in_parts else tuple(scan.paths.difference(report.deferred)),
-            unwitnessed=report.unwitnessed,
+            unwatched=report.unwatched,
             rewritten=frozenset(rewritten_paths(found)),
             new_names=report.new_names,
         )

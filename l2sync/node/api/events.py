@@ -31,7 +31,7 @@ class Observed:
     """The paths that the scan was asked for, if it has reported everything that it found there."""
     number: int = 0
     """The number of the `Rescan` that this answers. That scan began after all disk work asked for before."""
-    unwitnessed: frozenset[TreePath] = frozenset()
+    unwatched: frozenset[TreePath] = frozenset()
     """Paths that vanished while no agent watched them. They don't count as deleted by a user (decision 73)."""
     renamed: frozenset[TreePath] = frozenset()
     """The observed paths that got their name by a rename within the tree, and those below a renamed directory."""

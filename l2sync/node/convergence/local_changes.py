@@ -100,7 +100,7 @@ class LocalChanges(Component):
             return
         healed = shared.path_failures.cannot_read(event.unreadable, now)
         held = shared.holds.whole_tree is not None
-        if event.unwitnessed and not held and not shared.receives_only:
+        if event.unwatched and not held and not shared.receives_only:
             event = self._come_back(shared, event, now)
         if not held and (shared.receives_only or shared.local_only.known):
             self._looked(shared, event)
@@ -172,7 +172,7 @@ class LocalChanges(Component):
 
     def _come_back(self, shared: SharedTree, event: Observed, now: int) -> Observed:
         """Files that vanished while no agent ran are not deleted: they come back from other nodes (decision 73)."""
-        gone = {one.path: one for one in event.observations if one.path in event.unwitnessed}
+        gone = {one.path: one for one in event.observations if one.path in event.unwatched}
         known = ((one, shared.tree.get(path)) for path, one in gone.items())
         made = tuple(unversioned(one, old) for one, old in known if old is not None)
         for entry in made:

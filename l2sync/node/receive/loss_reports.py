@@ -59,7 +59,7 @@ class LossReports:
     def want_due(self, batch: IncomingBatch) -> int:
         """When to ask for missing chunks, or to ask again (ns).
 
-        Only symbols of unfinished generations postpone it. The origin probes for as long as a receiver lacks anything.
+        Only symbols of unfinished generations postpone it. The origin polls for as long as a receiver lacks anything.
         """
         assert batch.batch_receiver is not None
         if batch.suppliers and self._shared_chunks.lost_supplier(batch):

@@ -1,6 +1,6 @@
 """Keeps a rollback of this host from losing an update: no peer commits a provisional write (decision 37).
 
-`WriteCounter` says which writes are provisional. This module finds their witnesses, and reissues them under a new
+`WriteCounter` says which writes are provisional. This module finds their confirmers, and reissues them under a new
 replica id when none is left.
 """
 
@@ -27,28 +27,28 @@ def reissue(ctx: Context, shared: SharedTree) -> None:
         ctx.emit(Persist(shared.name, tuple(entries), shared.counter, silent=True))
 
 
-def require_witness(ctx: Context, shared: SharedTree, peers: Iterable[Peer]) -> None:
+def require_confirmer(ctx: Context, shared: SharedTree, peers: Iterable[Peer]) -> None:
     """Reissue the provisional writes, unless one of the peers that are about to get them can confirm them."""
     counter = shared.write_counter
-    if counter.final < counter.counter and not any(peer.session in counter.witnesses for peer in peers):
+    if counter.final < counter.counter and not any(peer.session in counter.confirmers for peer in peers):
         reissue(ctx, shared)
 
 
-def note_reply(ctx: Context, shared: SharedTree, peer: Peer, last_write: int, witnessed: bool) -> bool:
-    """A peer has replied to a batch that began after the write with this number. Returns whether it is a witness now.
+def note_reply(ctx: Context, shared: SharedTree, peer: Peer, last_write: int, confirmed: bool) -> bool:
+    """A peer has replied to a batch that began after the write with this number. Returns whether it is a confirmer now.
 
-    ``witnessed``: a witness has replied to the same batch. That rules out a rollback before this peer connected.
+    ``confirmed``: a confirmer has replied to the same batch. That rules out a rollback before this peer connected.
     """
     counter, epoch = shared.write_counter, peer.unicast_in.epoch
-    if counter.witnesses.get(peer.session) == epoch:
+    if counter.confirmers.get(peer.session) == epoch:
         counter.confirm(last_write)
         _record_last_final(ctx, shared)
         return True
-    _lose_witness(ctx, shared, peer.session)  # if it was one, it has dropped this node meanwhile
+    _lose_confirmer(ctx, shared, peer.session)  # if it was one, it has dropped this node meanwhile
     counter.end_scan()
-    if counter.retired or witnessed:
-        counter.witnesses[peer.session] = epoch
-    return peer.session in counter.witnesses
+    if counter.retired or confirmed:
+        counter.confirmers[peer.session] = epoch
+    return peer.session in counter.confirmers
 
 
 def check_incoming(ctx: Context, shared: SharedTree, entries: Iterable[Entry]) -> None:
@@ -86,25 +86,25 @@ def _has_twin(ctx: Context, shared: SharedTree) -> bool:
     return any(shared.write_counter.is_own(state.replica) for _, state in ctx.sharing(shared))
 
 
-def _lose_witness(ctx: Context, shared: SharedTree, session: int) -> None:
-    witnesses = shared.write_counter.witnesses
-    if session in witnesses and len(witnesses) == 1:
+def _lose_confirmer(ctx: Context, shared: SharedTree, session: int) -> None:
+    confirmers = shared.write_counter.confirmers
+    if session in confirmers and len(confirmers) == 1:
         reissue(ctx, shared)
     else:
-        witnesses.pop(session, None)
+        confirmers.pop(session, None)
 
 
 class RollbackGuard(Component):
-    """Reissues provisional writes that no witness will confirm, and has the disk record what the next run needs."""
+    """Reissues provisional writes that no confirmer will confirm, and has the disk record what the next run needs."""
 
     def __init__(self, context: Context) -> None:
         self.ctx = context
 
     def cluster_reported(self, event: Event, now: int) -> None:
-        """A witness may be gone, or the session ends."""
+        """A confirmer may be gone, or the session ends."""
         if isinstance(event, PeerOffline):
             for shared in self.ctx.trees.values():
-                _lose_witness(self.ctx, shared, event.session)
+                _lose_confirmer(self.ctx, shared, event.session)
         elif isinstance(event, Outworn):
             self.end_session()
 

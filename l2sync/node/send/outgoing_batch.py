@@ -138,8 +138,8 @@ class OutgoingBatch:
     """The dot of this node's last write to the tree when the batch began."""
     provisional: bool = False
     """Whether that write is not known to be final. Then the batch must not be committed."""
-    witnessed: bool = False
-    """Whether a witness has replied to it (`WriteCounter`)."""
+    confirmed: bool = False
+    """Whether a confirmer has replied to it (`WriteCounter`)."""
     withdrawn: set[TreePath] = field(default_factory=set)
     """The paths of the entries whose content could not be read. Receivers may commit the batch without them."""
     _next_wants: dict[int, list[tuple[int, int]]] = field(default_factory=dict)
@@ -253,7 +253,7 @@ class OutgoingBatch:
     def regroup(self, slow: Mapping[int, float], now: int) -> None:
         """Serve the fastest receivers that lack content, and have the commit wait for no slower ones.
 
-        ``slow``: the rates of the slow receivers. A provisional batch waits for all, since any may be its witness.
+        ``slow``: the rates of the slow receivers. A provisional batch waits for all, since any may be its confirmer.
         """
         fastest = max((slow.get(peer, inf) for peer in self.audience), default=inf)
         for peer in () if self.provisional else self._awaited():

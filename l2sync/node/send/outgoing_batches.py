@@ -27,7 +27,7 @@ from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
 from l2sync.node.base.frame_output import SendData
 from l2sync.node.receive.incoming_batch import FEW_ENTRIES, IncomingBatch
-from l2sync.node.safety.rollback import note_reply, reissue, require_witness
+from l2sync.node.safety.rollback import note_reply, reissue, require_confirmer
 from l2sync.node.tree.pending_set import Reason
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.node.tree.unsent_changes import MAX_URGENT
@@ -121,7 +121,7 @@ class OutgoingBatches(Component):
                 if not self.ctx.awaits_trees():
                     shared.unsent.all_sent(shared.counter)
                 continue
-            require_witness(self.ctx, shared, peers)
+            require_confirmer(self.ctx, shared, peers)
             self._withdraw_reissued(now)
             while (new := self._composer.compose(shared, now)) is not None:
                 self._start(shared, new, {peer.id: Progress.ANNOUNCED for peer in peers}, now)
@@ -229,10 +229,10 @@ class OutgoingBatches(Component):
         self._advance(batch, now)
 
     def _note_reply(self, batch: OutgoingBatch, peer: int) -> None:
-        """A reply of a witness makes all writes final that are older than the batch."""
+        """A reply of a confirmer makes all writes final that are older than the batch."""
         if (known := self.ctx.cluster.peers.get(peer)) is None or batch.was_reissued:
             return
-        batch.witnessed |= note_reply(self.ctx, batch.shared, known, batch.last_write[1], batch.witnessed)
+        batch.confirmed |= note_reply(self.ctx, batch.shared, known, batch.last_write[1], batch.confirmed)
         for other in self.batches.values():
             if other.provisional and not other.was_reissued:
                 other.provisional = other.shared.write_counter.final < other.last_write[1]
@@ -333,7 +333,7 @@ class OutgoingBatches(Component):
             batch.note_far(batch.far, now)
         if batch.ready() and batch.provisional:
             if not batch.was_reissued:
-                reissue(self.ctx, batch.shared)  # all witnesses were left behind; `pump` withdraws the batch
+                reissue(self.ctx, batch.shared)  # all confirmers were left behind; `pump` withdraws the batch
         elif batch.ready() and not self._follows_another(batch):
             self._unlocked(batch)
             if batch.maybe_missed and batch.lane is not Lane.POINTERS:

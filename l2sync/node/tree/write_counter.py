@@ -28,12 +28,12 @@ class WriteCounter:
     """The replica id under which this node writes to a tree, and the number of its last write.
 
     A rollback of the host resets both, and the node can't tell. So a write is *final* only if its replica id was drawn
-    after the write was scanned, or if a witness has since replied to a batch. A *witness* is a peer whose connection is
-    older than the replica id, or than a batch to which a witness has replied: it would have broken at a rollback past
-    anything that was sent. All other writes are *provisional*, and no peer may commit them.
+    after the write was scanned, or if a confirmer has since replied to a batch. A *confirmer* is a peer whose
+    connection is older than the replica id, or than a batch to which a confirmer has replied: it would have broken at a
+    rollback past anything that was sent. All other writes are *provisional*, and no peer may commit them.
 
-    Invariants: the counter never falls, whatever the replica id. All provisional writes have one id. Without a witness
-    there are none, because an id then serves one scan.
+    Invariants: the counter never falls, whatever the replica id. All provisional writes have one id. Without a
+    confirmer there are none, because an id then serves one scan.
     """
 
     replica: int
@@ -45,8 +45,8 @@ class WriteCounter:
     """The writes up to this number are final."""
     retired: bool = True
     """Whether the next write takes a new replica id. The one from the index may have been used since."""
-    witnesses: dict[int, int] = field(default_factory=dict)
-    """By session: the epoch of the witness's stream to this node."""
+    confirmers: dict[int, int] = field(default_factory=dict)
+    """By session: the epoch of the confirmer's stream to this node."""
     stored_replica: int = field(init=False)
     """The replica id that the index has."""
     inherited: bool = field(init=False)
@@ -130,9 +130,9 @@ class WriteCounter:
                 self.final = self.counter
 
     def end_scan(self) -> None:
-        """Later writes may be scanned after the replica id was drawn. They need a witness, or another id."""
+        """Later writes may be scanned after the replica id was drawn. They need a confirmer, or another id."""
         self._fresh = False
-        self.retired = self.retired or not self.witnesses
+        self.retired = self.retired or not self.confirmers
 
     def confirm(self, counter: int) -> None:
         """Make the writes up to this number final."""
@@ -151,14 +151,14 @@ class WriteCounter:
         return self.is_own(replica) and count > (self.counter if replica in self._drawn else self._first_count)
 
     def reissue(self, tree: ModTree) -> list[Entry]:
-        """Retire the replica id and all witnesses. Returns final versions in place of the provisional ones.
+        """Retire the replica id and all confirmers. Returns final versions in place of the provisional ones.
 
         Peers may have got other writes with the same dots, so the new vectors don't include those.
         """
         former, final = self.last_final or (self.replica, self.final)
         paths: Iterable[TreePath] = tree.paths() if self.inherited or self._provisional is None else self._provisional
         entries = [one for path in paths if (one := tree.get(path)) is not None and one.version.counter(former) > final]
-        self.retired, self.witnesses = True, {}
+        self.retired, self.confirmers = True, {}
         reissued = []
         for entry in sorted(entries, key=lambda one: one.dot[1]):
             # Also if the write has lost to a peer's: a commit that is under way must not supersede the result.

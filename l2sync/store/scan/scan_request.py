@@ -44,7 +44,7 @@ class ScanReport(NamedTuple):
     """The paths that need another scan. One may be observed, too, if it has changed since it was read."""
     unreadable: Mapping[TreePath, str]
     """All paths that can't be read, whichever scan has met them, with the reason."""
-    unwitnessed: frozenset[TreePath]
+    unwatched: frozenset[TreePath]
     """Missing paths that were ignored or unreadable before. Nobody saw a user delete them (decision 73)."""
     details: ScanResult
     logs: Logs = MappingProxyType({})

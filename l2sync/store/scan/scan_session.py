@@ -156,7 +156,7 @@ class ScanSession:
         found = scanner.whole()
         self._update_carried(beneath)
         self.unreadable = found.unreadable
-        blind = found.blind | self._unwitnessed(found)  # they stay until the index has their tombstones
+        blind = found.blind | self._unwatched(found)  # they stay until the index has their tombstones
         self._versions.recount()
         self._versions.thin(beneath, time.time_ns())
         self._report_gone(None, found, beneath)
@@ -289,7 +289,7 @@ class ScanSession:
         kept = {path: why for path, why in self.unreadable.items() if path not in paths and path not in read}
         self.unreadable = kept | found.unreadable
 
-    def _unwitnessed(self, found: ScanResult) -> frozenset[TreePath]:
+    def _unwatched(self, found: ScanResult) -> frozenset[TreePath]:
         """The missing paths that were ignored or unreadable when the whole tree was last scanned."""
         blind = self._index.blind
         gone = [seen.path for seen in found.observations if seen.deleted] if blind else []
@@ -418,9 +418,9 @@ class ScanSession:
         waits = deferred or (paths is not None and request.deferred.keys() - paths)
         found.moved = self._identities.scanned(found, complete=not (self.unreadable or waits))
         missing = deleted if beneath.copies_aside else set()
-        unwitnessed = self._unwitnessed(found) | lost_with_area(beneath, self._index, missing)
+        unwatched = self._unwatched(found) | lost_with_area(beneath, self._index, missing)
         unreadable, retracted = dict(self.unreadable), self._old_names.retracted
-        return ScanReport(observations, more, deferred, unreadable, unwitnessed, found, logs, retracted, new_names)
+        return ScanReport(observations, more, deferred, unreadable, unwatched, found, logs, retracted, new_names)
 
     def _needs_all(self, beneath: Beneath, request: ScanRequest, found: ScanResult) -> bool:
         """Whether a rule has to see the plain files of a result, too."""

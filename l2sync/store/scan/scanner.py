@@ -137,7 +137,7 @@ class Scanner:
         named = tops.difference([path for path, sig in self._known.items() if not signed_inode(sig)])
         for above, names in by_directory(filter(named.__contains__, ordered)):
             siblings.setdefault(TreePath(above), []).extend(filter(None, names))
-        unprobed, absent = dict(siblings), set[TreePath]()
+        unchecked, absent = dict(siblings), set[TreePath]()
         for at, path in enumerate(ordered):
             if at % _MOST_ROWS == 0:
                 self._ahead, self._rows = tops.intersection(ordered[at : at + _MOST_ROWS]), None
@@ -151,9 +151,9 @@ class Scanner:
                     with suppress(OSError):  # each of them meets the same error, and reports it
                         files = [(name, False) for name in names]
                         self._compare_files(above, directories.get(above), files, read_signatures)
-                if path in self._emptied and above in self._directories and len(unprobed.get(above, ())) >= _MANY:
+                if path in self._emptied and above in self._directories and len(unchecked.get(above, ())) >= _MANY:
                     with suppress(OSError):
-                        absent |= self._vanished_files(above, directories.get(above), unprobed.pop(above))
+                        absent |= self._vanished_files(above, directories.get(above), unchecked.pop(above))
             elif self._is_unlisted(path):
                 self._look_into(path, path in self._known, self._directories[path])
         self._search_opened()

@@ -46,7 +46,7 @@ def test_only_provisional_writes_are_reissued(limit, monkeypatch):
     monkeypatch.setattr(write_counter, "MAX_PROVISIONAL", limit)
     old, both = entry(b"old", (OWN, 7)), entry(b"both", (OWN, 5), (OTHER, 4))
     shared = opened(old, both, counter=7)
-    shared.write_counter.witnesses[1] = 0
+    shared.write_counter.confirmers[1] = 0
     (first,) = write(shared, b"first")
     write(shared, b"new", b"both", b"forgotten")
     (provisional,) = write(shared, b"both", time=2)
@@ -61,7 +61,7 @@ def test_only_provisional_writes_are_reissued(limit, monkeypatch):
 
 def test_a_reply_confirms_the_writes_before_its_batch():
     shared = opened()
-    shared.write_counter.witnesses[1] = 0
+    shared.write_counter.confirmers[1] = 0
     write(shared, b"first")
     (confirmed,) = write(shared, b"confirmed")
     write(shared, b"later")
@@ -69,7 +69,7 @@ def test_a_reply_confirms_the_writes_before_its_batch():
     assert [one.path for one in shared.reissue(1)] == [b"later"]
 
 
-def test_without_a_witness_each_scan_has_its_own_id_and_is_final():
+def test_without_a_confirmer_each_scan_has_its_own_id_and_is_final():
     shared = opened()
     scans = [write(shared, b"a", b"b", time=number + 1) for number in range(3)]
     assert [len({one.dot[0] for one in scan}) for scan in scans] == [1, 1, 1]

@@ -511,7 +511,7 @@ def test_a_symbol_of_a_finished_generation_is_no_news() -> None:
     assert not receiver.complete and receiver.last_news == SECOND
 
 
-def test_probes_may_complete_a_generation_while_another_batch_has_the_turn() -> None:
+def test_polls_may_complete_a_generation_while_another_batch_has_the_turn() -> None:
     # given a generation of which only the last symbol is still to be sent
     table, data = batch(Random(1).randbytes(3 * ROOM // 2))
     origin = BatchSender(1, table, ROOM)
@@ -519,7 +519,7 @@ def test_probes_may_complete_a_generation_while_another_batch_has_the_turn() -> 
     for index in origin.needed(1 << 20):
         origin.supply(index, data[index])
     assert len(origin.next_frames(SECOND, 1, 0)) == 1
-    # when that goes out as a probe
+    # when that goes out as a poll
     assert len(origin.next_frames(2 * SECOND, 60_000, 1, new_data=False)) == 1
     # then
     assert not origin.unsent
