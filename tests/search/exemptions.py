@@ -69,9 +69,6 @@ class Exemption(Enum):
         "unsent in a snapshot",
         "It may be the only copy of a write, so it is kept rather than dropped.",
     )
-    APPROVED = ("approved as it is", "The administrator has asked that all hosts become like this one.")
-    NEW_ROOT = ("the root of a new host", "Its rights are those of a new installation, and no user's wish.")
-    COPIED = ("copied while it was being synced", "The original is still on the host from which it was copied.")
     NOT_JOINED = (
         "a host that has not joined defers to the cluster",
         "A new host must not overwrite or delete what the members have.",

@@ -138,7 +138,7 @@ class Loss(Judge):
         for act in self.record.acts:
             if act.after is None or act.after.kind == "dir" or same_content(act.before, act.after):
                 continue
-            if self._is_of_a_synced_link(act):
+            if act in self.record.presumed or self._is_of_a_synced_link(act):
                 continue
             is_destroyed = self.record.perished.get(act) in DESTROYED
             removers = [] if is_destroyed else [other for other in removals if self._removes(other, act)]
@@ -256,7 +256,7 @@ class Outcome(Judge):
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
     def _stands(self, act: Act) -> bool:
-        return act not in self.record.restored and not self.record.is_destroyed(act)
+        return not (act in self.record.restored or act in self.record.presumed or self.record.is_destroyed(act))
 
     def _may_be_mistaken(self, act: Act, twin: Act) -> bool:
         """Whether all who replaced an act may have seen only an equal, concurrent one."""

@@ -137,7 +137,7 @@ class Commands:
             return None
         for host in world.hosts:
             if host.in_doubt and op.n:
-                world.record.may_count_as_new(host.number, world.now, world.unsettled(host), Exemption.APPROVED)
+                world.record.may_count_as_new(host.number, world.now, world.unsettled(host))
         began = world.now
         if not op.n:
             self._host.restored_at = began
@@ -420,7 +420,7 @@ class Faults:
                 disk.put_image(self._disk.state, snapshot.state, exact=not op.n)
                 self._replaced(snapshot.knowledge.copy(), Exemption.ROLLED_BACK)
                 host.in_doubt |= bool(op.n) and not (self._disk.root / disk.PRIVATE / "id").exists()  # after a wipe
-                world.record.may_count_as_new(host.number, world.now, snapshot.unsettled, Exemption.UNSENT_IN_SNAPSHOT)
+                world.record.may_count_as_new(host.number, world.now, snapshot.unsettled)
                 world.record.unconfirmed.update(dict.fromkeys(snapshot.replaced_unsent, world.now))
 
     async def rollback_tree(self, op: Operation) -> None:
@@ -453,7 +453,7 @@ class Faults:
             else:
                 disk.erase(self._disk.root, 0o755)
                 self._replaced(Knowledge(), Exemption.ERASED)
-                world.record.may_count_as_new(host.number, world.now, [""], Exemption.NEW_ROOT)
+                world.record.may_count_as_new(host.number, world.now, [""])
             first = len(world.record.acts) - (not op.n)
             if op.other:
                 directory = disk.ancestors(op.path)[-1]
@@ -474,7 +474,7 @@ class Faults:
             host.in_doubt = True
             if op.n:
                 with world.trouble(host, "replaced"):
-                    world.record.may_count_as_new(host.number, world.now, world.unsettled(host), Exemption.STATE_LOST)
+                    world.record.may_count_as_new(host.number, world.now, world.unsettled(host))
                     self._state_lost()
             else:
                 self._copy_tree(disk.take_image(world.hosts[0].disk.root))
@@ -492,4 +492,4 @@ class Faults:
         unsettled = world.unsettled(world.hosts[0])
         disk.put_image(self._disk.root, image, exact=False)
         self._replaced(world.record.disks[0].copy(), Exemption.ERASED)
-        world.record.may_count_as_new(host.number, world.now, unsettled, Exemption.COPIED)
+        world.record.may_count_as_new(host.number, world.now, unsettled)

@@ -106,8 +106,10 @@ class Record:
         self.acts: list[Act] = []
         self.by_path = defaultdict[str, list[Act]](list)
         self.disks = [Knowledge() for _ in range(hosts)]
-        self.void: dict[Act, Exemption] = {}
-        """The acts that may not have replaced what stood there, each with the reason."""
+        self.presumed: set[Act] = set()
+        """The acts that no user made, but that an agent may presume. They write no content, and replace nothing."""
+        self.void: dict[Act, Exemption | None] = {}
+        """The acts that may not have replaced what stood there, each with the exemption. A presumed one has none."""
         self.perished: dict[Act, Exemption] = {}
         """The acts whose content need not survive, each with the reason."""
         self.unconfirmed: dict[Act, int] = {}
@@ -215,14 +217,15 @@ class Record:
             if not any(disk.arrived & act.bit for disk in others):
                 self.void.setdefault(act, Exemption.STATE_LOST)
 
-    def may_count_as_new(self, host: int, now: int, paths: Iterable[str], reason: Exemption) -> None:
+    def may_count_as_new(self, host: int, now: int, paths: Iterable[str]) -> None:
         """The agent may take what stands at these paths for a new change: concurrent with the one that others have."""
         disk = self.disks[host]
         for path in paths:
             if not is_stashed(path):
                 disk.arrived &= ~disk.shown[path].bit if path in disk.shown else -1
                 act = self.add(host, now, (path, None, disk.view.get(path)))
-                self.void[act] = self.perished[act] = reason
+                self.presumed.add(act)
+                self.void[act] = None
 
     def hold_lapsed(self, host: int, arrivals: set[Act]) -> None:
         """A held deletion has ended unapproved. Where it gave way to what arrived meanwhile, it may be dropped."""

@@ -301,8 +301,8 @@ class Merge(Judge):
                 self.check(path not in view, f"a change of rights has beaten {others[0]}", doubt)
             elif all(act.in_place and act.before != act.after for act in rivals) and _has_kind(view, base):
                 doubt = self._doubt(path, acts) or _by_accident(self, path, view[path])
-                if self._is_mixed(rivals):
-                    cases = tuple(self._of_mixed_versions(view[path], base, rivals))
+                if self._is_mixed(rivals) or not self.record.presumed.isdisjoint(acts):
+                    cases = tuple(self._of_whole_versions(view[path], base, rivals))
                 else:
                     cases = (*self._of_content(view, base, others), *_of_rights(view[path], base, rivals))
                 self.check_all((holds, f"{path or '.'} {fault}", doubt or excuse) for holds, fault, excuse in cases)
@@ -310,8 +310,8 @@ class Merge(Judge):
     def _is_mixed(self, rivals: list[Act]) -> bool:
         return any(host.ran(Release.V0_3_0, rivals[0].time) for host in self.world.hosts)
 
-    def _of_mixed_versions(self, state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
-        """Until all hosts are upgraded, one side may win with all its rights, and an edit may become a copy."""
+    def _of_whole_versions(self, state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
+        """Beside an old agent or a presumed act, one side's rights may win, and an edit may become a copy."""
         sources = [source for act in _heads(rivals) for source in self.record.rights_sources(act)]
         yield is_merge(state, sources), f"is {state}, which has the rights of neither side", None
         for edit in _heads([act for act in rivals if not act.is_of_rights]) if base.after.kind == "file" else ():
