@@ -77,10 +77,6 @@ class Exemption(Enum):
         "one of the two hosts has not joined",
         "A new host takes changes only after its first merge, as its status says.",
     )
-    PEER_REPLACED = (
-        "the peer's disk was replaced, and it is not missed yet",
-        "No host can know of that before the peer's time-out.",
-    )
     JOIN_BESIDE_ROLLBACK = (
         "a joining host takes the first member's version, although that member was rolled back",
         "The former rights last only until it meets another member.",

@@ -448,7 +448,8 @@ class Order(Judge):
 class TrueWords(Judge):
     """When `flush` returns, as many hosts as it says have all that was on this disk when it began.
 
-    When the status says "in sync", each online peer has all that is on this disk.
+    When the status says "in sync", each online peer has all that is on this disk. For a peer whose disk was replaced
+    a moment ago, both may speak of the former disk.
     """
 
     name = "true words"
@@ -479,11 +480,10 @@ class TrueWords(Judge):
     def _lacking(self, other: Host, host: Host, acts: list[Act]) -> Act | None:
         shown = self.record.disks[host.number].shown
         standing = (act for act in acts if shown.get(act.path) is act)
-        return next((act for act in standing if self.record.is_behind(other.number, act)), None)
+        disks = self.world.disks_known_of(other)
+        return next((act for act in standing if all(self.record.lacks(disk, act) for disk in disks)), None)
 
     def _doubt(self, other: Host, act: Act | None) -> Exemption | None:
-        if self.world.troubled(other, self.world.now - 5 * SECOND, "replaced"):
-            return Exemption.PEER_REPLACED
         if act is None:
             return None
         writer = self.world.hosts[act.host]

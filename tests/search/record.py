@@ -279,7 +279,10 @@ class Record:
 
     def is_behind(self, host: int, act: Act) -> bool:
         """Whether a host has neither an act's result, nor anything that could have beaten it."""
-        disk = self.disks[host]
+        return self.lacks(self.disks[host], act)
+
+    def lacks(self, disk: Knowledge, act: Act) -> bool:
+        """`is_behind` for any disk, also a former one."""
         standing = disk.view.get(act.path)
         if disk.arrived & act.bit or standing == act.after:
             return False

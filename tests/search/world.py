@@ -34,6 +34,8 @@ from .simulated_names import SimulatedNames
 
 _RECOVERY = 30 * SECOND
 """For how long the end of a trouble may cause work or delays."""
+_MISSED = 5 * SECOND
+"""How long peers may take to miss a host."""
 _OF_CHANGES = frozenset(kind for kind, row in FRAME_KINDS.items() if row.of_change) - {Kind.ACK}
 
 
@@ -83,6 +85,8 @@ class World:
         self.merged_by_0_2_0: set[str] = set()
         """The paths at which 0.2.0 has put something else than the next act of a user."""
         self.snapshots: dict[int, Snapshot] = {}
+        self._last_heard: list[tuple[Host, int, Knowledge]] = []
+        """Each end of an agent, with its time and with what was on its disk."""
         self.frames = deque[bytes](maxlen=200)
         """The last frames that were sent."""
         self.ended: list[AgentProcess] = []
@@ -268,7 +272,9 @@ class World:
     @contextmanager
     def trouble(self, host: Host, kind: str) -> Iterator[None]:
         self.troubles.append(trouble := Trouble(host, kind, self.now))
-        if kind == "down":  # the events of renames that are not scanned yet end with the process
+        if kind == "down":
+            self._last_heard.append((host, self.now, self.record.disks[host.number].copy()))
+            # The events of renames that are not scanned yet end with the process.
             recent = (
                 act for act in self.record.acts if act.time > self.now - self._watching and act.host == host.number
             )
@@ -309,6 +315,12 @@ class World:
         """Whether a host has had trouble since a time: of one of these kinds, or of any."""
         own = (one for one in self.troubles if one.host is host and one.lasted_until(since))
         return any(not kinds or one.kind in kinds for one in own)
+
+    def disks_known_of(self, host: Host) -> list[Knowledge]:
+        """A host's disk, and those that it has had so recently that its peers can't have missed it yet."""
+        since = self.now - _MISSED
+        former = [disk for ended, time, disk in self._last_heard if ended is host and time >= since]
+        return [self.record.disks[host.number], *(former if self.troubled(host, since, "replaced") else ())]
 
     def arrival(self, host: Host, act: Act) -> int:
         """When the result of an act appeared on a host that has it."""
