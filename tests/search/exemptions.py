@@ -259,5 +259,4 @@ class Exemption(Enum):
         "The peer rightly keeps its directory.",
     )
     NAME_CHANGED_AGAIN = ("one of the names has changed again", "The old name may have gone by the later change.")
-    COPY_TOUCHED = ("a user has changed or moved a copy", "It is his file then, which no limit may remove.")
     MUTATED = ("a mutation has added other operations", "These may end in what only an administrator can decide.")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from l2sync.node.queries.status_builder import MAX_NAMED
 from l2sync.schema.status import Status
 
-from .disk import is_copy, is_stashed, original_name
+from .disk import is_stashed, original_name
 from .exemptions import Exemption
 from .judges import SMALL, Judge
 from .kernel import SECOND
@@ -50,7 +50,10 @@ class Retention(Judge):
 
 
 class Copies(Judge):
-    """In the end, no path has more copies of one owner than `max_conflicts`, and the status names one with so many."""
+    """In the end, no path has more copies of one owner than `max_conflicts`, and the status names one with so many.
+
+    A copy that a user has changed or moved is his own file.
+    """
 
     name = "copies"
 
@@ -67,9 +70,9 @@ class Copies(Judge):
             return
         view = self.record.disks[0].view
         copies = {path: state for path, state in view.items() if ".conflict-" in path and not is_stashed(path)}
-        counts = Counter(state.uid for path, state in copies.items() if original_name(path) == "duel")
-        is_touched = any(is_copy(act.path) for act in self.record.acts)
-        doubt = Exemption.OF_0_2_0 if host.runs_0_2_0 else Exemption.COPY_TOUCHED if is_touched else None
+        made = {path: state for path, state in copies.items() if not self.record.by_path[path]}
+        counts = Counter(state.uid for path, state in made.items() if original_name(path) == "duel")
+        doubt = Exemption.OF_0_2_0 if host.runs_0_2_0 else None
         most = max(counts.values(), default=0)
         self.check(most <= limit, f"duel has {most} copies", doubt)
         is_named = any("duel has" in one.text for one in self._told[host].problems if one.code == "conflicts")
