@@ -24,7 +24,7 @@ class Exemption(Enum):
         "It sets rights and holds deletions by its former rules until it is upgraded.",
     )
     RIGHTS_AS_EDIT = (
-        "0.3.0 takes a change of rights for an edit, which beats a deletion",
+        "an old agent takes a change of rights for an edit, which beats a deletion",
         "A file too many stays, and no content is lost.",
     )
     MISREAD_SWAP = (

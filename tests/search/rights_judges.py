@@ -308,12 +308,15 @@ class Merge(Judge):
                 self.check_all((holds, f"{path or '.'} {fault}", doubt or excuse) for holds, fault, excuse in cases)
 
     def _is_mixed(self, rivals: list[Act]) -> bool:
-        return any(host.ran(Release.V0_3_0, rivals[0].time) for host in self.world.hosts)
+        return any(host.ran(self.world.scenario.release, rivals[0].time) for host in self.world.hosts)
 
     def _of_whole_versions(self, state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
         """Beside an old agent or a presumed act, one side's rights may win, and an edit may become a copy."""
         sources = [source for act in _heads(rivals) for source in self.record.rights_sources(act)]
-        yield is_merge(state, sources), f"is {state}, which has the rights of neither side", None
+        holds = is_merge(state, sources)
+        is_set_back = not holds and state.kind == "dir" and any(state == act.before for act in rivals)
+        doubt = self.by_0_2_0_at(base.time, base.path) if is_set_back else None  # a new time beats new attributes
+        yield holds, f"is {state}, which has the rights of neither side", doubt
         for edit in _heads([act for act in rivals if not act.is_of_rights]) if base.after.kind == "file" else ():
             yield self.record.disks[0].holds(edit), f"has lost {edit}", None
 
@@ -337,9 +340,8 @@ class Merge(Judge):
             yield not (copies and is_first), f"has the copy {copies[:1]}, although no edits were concurrent", excuse
 
     def _doubt(self, path: str, acts: list[Act]) -> Exemption | None:
-        releases = (self.by_0_2_0(self.world.began, host) for host in self.world.scenario.released)
         inodes = (Exemption.UNKNOWN_INODE for _ in self._unindexed(acts))
-        return next(filter(None, (*map(self.record.void.get, acts), *releases, *inodes)), None)
+        return next(filter(None, (*map(self.record.void.get, acts), *inodes)), None)
 
     def _unindexed(self, acts: list[Act]) -> Iterator[Act]:
         """The changes of rights that may have come before the first scan of a new disk."""
