@@ -182,10 +182,6 @@ class Exemption(Enum):
     SPACE_TAKEN = ("the space was taken after its reservation", "Another program has filled the disk, not the agent.")
 
     # Rights.
-    GRANT_LOST = (
-        "a grant beside a concurrent revocation is lost",
-        "Whom either host has shut out stays out, and a grant can be repeated.",
-    )
     DIRECTORY_AND_CONTENT = (
         "a directory's new rights and a concurrent change in it both take effect",
         "They would on one shared file system, too.",

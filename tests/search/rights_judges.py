@@ -280,7 +280,8 @@ class Merge(Judge):
     """At the end, concurrent changes of a path's content, owner, group and permissions have all taken effect.
 
     Of two new owners or groups, either stands. Two changes of permissions give their union if both only grant. Else
-    what either has revoked stays revoked. A change of rights alone makes no conflict copy, and keeps no deleted file.
+    what either has revoked stays revoked, and a grant is lost only if the result has no more than both grant
+    (docs/conflicts.md, "Rights"). A change of rights alone makes no conflict copy, and keeps no deleted file.
     `Outcome` judges the paths that were replaced meanwhile.
     """
 
@@ -397,7 +398,8 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
     if any(act.is_concurrent(head) for act in reclaims for head in heads) and found != grants(heads[0].after):
         states = [act.after for act in (*reclaims, *setters)]
         yield intersection(states) <= found <= union(states), f"is {state}, which is no merge of {heads[0]}", None
-        yield False, "", Exemption.GRANT_LOST
+        kept = union(act.after for act in rivals if any(_leads_to(reclaim, act) for reclaim in reclaims))
+        yield found <= kept, f"is {state}, with a grant beside {reclaims[-1]}", None
         return
     if not _has_conflict(setters):
         yield found == grants(heads[0].after), f"is {state}, without the permissions of {heads[0]}", None
@@ -416,7 +418,8 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
         if not any(revoked.values()) and not any(map(_denies, setters)):
             yield granted[act] <= found, f"is {state}, without the grant of {act}", None
         elif not granted[act].difference(*revoked.values()) <= found:
-            yield False, "", Exemption.GRANT_LOST
+            common = intersection(head.after for head in heads)
+            yield found <= common, f"is {state}, which has neither the grant of {act} nor only what all grant", None
 
 
 class Disclosure(Judge):
