@@ -182,18 +182,6 @@ class Exemption(Enum):
     SPACE_TAKEN = ("the space was taken after its reservation", "Another program has filled the disk, not the agent.")
 
     # Rights.
-    DIRECTORY_AND_CONTENT = (
-        "a directory's new rights and a concurrent change in it both take effect",
-        "They would on one shared file system, too.",
-    )
-    FILE_AND_CONTENT = (
-        "a file's new rights and a concurrent change of it both take effect",
-        "They would on one shared file system, too.",
-    )
-    RIVAL_OWNERS = (
-        "two hosts have given a directory to different users, and one of them gets all in it",
-        "The later chown would on one shared file system, too.",
-    )
     COPY_UNKNOWN = (
         "a conflict copy that the opener did not have yet counts as a concurrent write",
         "The copy keeps the rights that its file had.",

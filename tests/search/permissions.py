@@ -83,6 +83,12 @@ def always_admitted(sources: Sequence[State]) -> set[int]:
     return set(_JUDGED).intersection(*(admitted(one._replace(uid=u, gid=g)) for one in set(sources) for u, g in owners))
 
 
+def ever_admitted(sources: Sequence[State]) -> set[int]:
+    """The users whom some combination of these owners, groups and permissions admits."""
+    owners = {(first.uid, second.gid) for first in sources for second in sources}
+    return set().union(*(admitted(state._replace(uid=uid, gid=gid)) for state in set(sources) for uid, gid in owners))
+
+
 def is_withheld(before: State, after: State, directory: State) -> bool:
     """Whether a file has only lost access that a directory had withheld, and has kept its owner."""
     has_owners = after.uid == before.uid and after.gid in (before.gid, directory.gid)

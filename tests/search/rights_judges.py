@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import reduce
-from itertools import combinations
+from itertools import combinations, permutations, product
 from operator import or_
 from typing import TYPE_CHECKING
 
@@ -18,6 +18,7 @@ from .permissions import (
     SEARCH,
     admitted,
     always_admitted,
+    ever_admitted,
     grants,
     intersection,
     is_merge,
@@ -26,7 +27,7 @@ from .permissions import (
     readers,
     union,
 )
-from .record import Act, Change, same_content, same_file
+from .record import Act, Change, Record, same_content, same_file
 from .releases import Release
 
 if TYPE_CHECKING:
@@ -422,8 +423,25 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
             yield found <= common, f"is {state}, which has neither the grant of {act} nor only what all grant", None
 
 
+def could_read(record: Record, user: int, path: str, file: State) -> bool:
+    """Whether the users' acts have an order on one shared file system in which a user can read a file at some moment.
+
+    That takes an act for the file and one for each directory above it. All must admit him, and none may have been
+    replaced before another was made. A directory outlasts a removal that meets a write of the file (docs/conflicts.md).
+    """
+    writes = [act for act in record.acts if act.after and act.after.secret == file.secret and act.is_at(path)]
+    above = (
+        [act for act in record.by_path[place] if act.after and act.after.kind == "dir"] for place in ancestors(path)
+    )
+    choices = [[act for act in acts if user in ever_admitted(record.rights_sources(act))] for acts in (writes, *above)]
+    removals = (act for place in ancestors(path) for act in record.by_path[place] if act.after is None)
+    beaten = sum(act.bit for act in removals if any(map(act.is_concurrent, writes)))
+    ends = {act: sum(later.bit for later in record.replacers(act)) & ~beaten for acts in choices for act in acts}
+    return any(not any(act.past & ends[other] for act, other in permutations(acts, 2)) for acts in product(*choices))
+
+
 class Disclosure(Judge):
-    """No user can read a file by an agent's work that he could not read by a user's.
+    """No user can read a file by an agent's work that he could not read by a user's, or by concurrent ones together.
 
     To remove a directory and make it again may look like a chmod to any scan.
     """
@@ -457,10 +475,20 @@ class Disclosure(Judge):
             if path in touched and changed.isdisjoint(ancestors(path)):
                 self._readers[view[path].secret] |= readers(view, path)
             gained = readers(view, path) - self._readers[view[path].secret]
-            safe = not gained or view[path].secret in resolved
+            safe = not gained or view[path].secret in resolved or self._comes_of_a_merge(host, path, gained)
             doubt = _by_old_agent(self, host, path) or (None if safe else self._excuse(host, path, gained))
             self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
             self._readers[view[path].secret] |= gained
+
+    def _comes_of_a_merge(self, host: Host, path: str, gained: set[int]) -> bool:
+        """Whether concurrent changes take effect together here, and would let these users in on one file system."""
+        is_merged = (
+            self._has_rival_owners(path, gained)
+            or self._has_concurrent_grant(host, path, gained)
+            or (not host.excludes(path) and self._both_take_effect(host, path))
+        )
+        state = self.record.disks[host.number].view[path]
+        return is_merged and all(could_read(self.record, user, path, state) for user in gained)
 
     def _excuse(self, host: Host, path: str, gained: set[int]) -> Exemption | None:
         state = self.record.disks[host.number].view[path]
@@ -480,14 +508,8 @@ class Disclosure(Judge):
             return Exemption.OPEN_AT_OPENING
         if self._is_handed_over(host, path, gained):
             return Exemption.HANDED_OVER
-        if self._has_rival_owners(path, gained):
-            return Exemption.RIVAL_OWNERS
-        if self._has_concurrent_grant(host, path, gained):
-            return Exemption.FILE_AND_CONTENT
         if is_copy(path) and self._was_unknown_to_opener(host, path, gained):
             return Exemption.COPY_UNKNOWN
-        if not host.excludes(path) and self._both_take_effect(host, path):
-            return Exemption.DIRECTORY_AND_CONTENT
         return None
 
     def _follows_forgotten_closing(self, host: Host, path: str, gained: set[int]) -> bool:

@@ -12,7 +12,7 @@ from tests.search.disk import State
 from tests.search.permissions import admitted, is_withheld
 from tests.search.record import Record
 from tests.search.releases import Release
-from tests.search.rights_judges import Access, Given, Merge
+from tests.search.rights_judges import Access, Given, Merge, could_read
 from tests.search.scenario import Scenario
 
 FILE = State("file", "x/300", 0o640, 0, 1001, 5)
@@ -66,6 +66,23 @@ def test_a_file_may_not_be_private_between_two_states_that_admit_its_group(judge
 def test_concurrent_changes_both_take_effect(changes, right, wrong):
     assert not any(faults_of(judge, changes, right) for judge in (Given, Access, Merge))
     assert faults_of(Merge, changes, wrong)
+
+
+@pytest.mark.parametrize(("is_seen", "is_readable"), [(False, True), (True, False)])
+def test_a_write_into_a_directory_that_is_opened_and_closed_is_readable_only_if_concurrent(is_seen, is_readable):
+    record, public = Record(2), FILE._replace(mode=0o644)
+    for time, mode in enumerate((0o750, 0o755, 0o750)):
+        record.user_changed(0, time, {"": DIRECTORY._replace(mode=mode)}, set(), set(), {""})
+        if is_seen or not time:
+            record.agent_changed(1, record.disks[0].view)
+    record.user_changed(1, 3, {"": DIRECTORY, "f": public}, set(), set())
+    assert could_read(record, 1002, "f", public) == is_readable
+
+
+def test_a_grant_is_not_lost_while_the_revoking_side_keeps_its_own():
+    changes = [FILE._replace(mode=0o602), FILE._replace(mode=0o644)]
+    assert not faults_of(Merge, changes, FILE._replace(mode=0o600))
+    assert faults_of(Merge, changes, FILE._replace(mode=0o602))
 
 
 @pytest.mark.parametrize(("mode", "gid", "is_right"), [(0o640, 1001, True), (0o600, 0, False), (0o640, 0, False)])
