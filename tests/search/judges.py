@@ -625,6 +625,7 @@ def _entries(view: View) -> Entries:
 
 class Restores(Judge):
     """If a restore of a held deletion succeeds, each path is back that all other hosts had, and that no user touched.
+    So are the files that were deleted everywhere before the hold began.
 
     Such a deletion has replaced nothing, so `Outcome` judges the path as if it had never been made.
     """
@@ -632,12 +633,21 @@ class Restores(Judge):
     name = "restores"
 
     def held(self, host: Host) -> list[Act]:
-        """A host's deletions that have reached no other host."""
+        """A host's deletions that have reached no other host, and without a fault, the first of them that have."""
         disk = self.record.disks[host.number]
         others = [other for other in self.record.disks if other is not disk]
         own = (act for act in disk.shown.values() if act.host == host.number and act.after is None and not act.moved)
-        unsent = (act for act in own if all(act.path in one.view and not one.arrived & act.bit for one in others))
-        return [act for act in unsent if not is_copy(act.path)]
+        own = [act for act in own if not is_copy(act.path)]
+        unsent = [act for act in own if all(act.path in other.view and not other.arrived & act.bit for other in others)]
+        return unsent + [act for act in own if act not in unsent and self._is_kept(act, unsent)]
+
+    def _is_kept(self, deletion: Act, unsent: list[Act]) -> bool:
+        """Whether a file went just before the held ones, and all other hosts have a kept version of it."""
+        is_near = any(0 <= act.time - deletion.time < SECOND // 2 for act in unsent)
+        if not is_near or deletion.before.kind != "file" or self.world.troubles or self.world.scenario.released:
+            return False
+        others = (host for host in self.world.hosts if host.number != deletion.host)
+        return all(deletion.before.content in host.disk.kept_contents() for host in others)
 
     def succeeded(self, host: Host, held: list[Act]) -> None:
         """``held``: as it was before the restore."""

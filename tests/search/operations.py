@@ -130,15 +130,18 @@ class Commands:
         with self._changing():
             await self._ask(requests.ResolveQuery(_KEEP[op.n % len(_KEEP)]))
 
-    async def decide(self, op: Operation) -> Reply | None:
+    async def decide(self, op: Operation) -> None:
         """`l2sync approve TREE` if ``n`` is set, else `l2sync restore TREE`. Nobody tells a new host to give up."""
         world, tree = self._world, self._host.named("")
         if op.n and self._host.joining and not self._host.in_doubt and self._host.joined_at is None:
-            return None
+            return
         for host in world.hosts:
             if host.in_doubt and op.n:
                 world.record.may_count_as_new(host.number, world.now, world.unsettled(host))
         began = world.now
+        is_held = (self._host in world.held_since or self._host in world.in_grace) and not self._host.in_doubt
+        deletions = world.restores.held(self._host) if is_held and not op.n else []
+        replaced = self._host.disks_replaced
         if not op.n:
             self._host.restored_at = began
             self._note_undone(began)
@@ -147,7 +150,8 @@ class Commands:
             reply = await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
         if not op.n:
             self._note_undone(began)
-        return reply
+        if reply is not None and reply.ok and replaced == self._host.disks_replaced:
+            world.restores.succeeded(self._host, deletions)
 
     def _note_undone(self, began: int) -> None:
         """Tell the oracle which acts a restore of the tree may undo, from its start to its end."""

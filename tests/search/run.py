@@ -235,10 +235,7 @@ async def _attend(world: World, host: Host) -> Status | None:
             asks = host.in_doubt and any(problem.code == "held" for problem in status.problems)
             if asks or any(held.by == host.name for held in tree.held):
                 host.note(f"held: {'; '.join(status.reasons)}")
-                deletions = [] if world.scenario.approve or host.in_doubt else world.restores.held(host)
-                reply = await Commands(host).decide(Operation("decide", n=world.scenario.approve))
-                if reply is not None and reply.ok:
-                    world.restores.succeeded(host, deletions)
+                await Commands(host).decide(Operation("decide", n=world.scenario.approve))
         return status
     return None
 
