@@ -625,7 +625,7 @@ def _entries(view: View) -> Entries:
 
 class Restores(Judge):
     """If a restore of a held deletion succeeds, each path is back that all other hosts had, and that no user touched.
-    So are the files that were deleted everywhere before the hold began.
+    So are the files that were deleted everywhere before the hold began, and those of a directory that was made anew.
 
     Such a deletion has replaced nothing, so `Outcome` judges the path as if it had never been made.
     """
@@ -652,7 +652,8 @@ class Restores(Judge):
     def succeeded(self, host: Host, held: list[Act]) -> None:
         """``held``: as it was before the restore."""
         for act in held:
-            if all(rival in held for rival in self.record.rivals(act)):
+            rivals = (rival for rival in self.record.rivals(act) if rival not in held)
+            if all(rival.host == act.host and rival.path in ancestors(act.path) for rival in rivals):
                 is_back = act.path in self.record.disks[host.number].view
                 self.check(is_back, f"a restore has succeeded, but not undone {act}")
                 if is_back:
