@@ -182,17 +182,9 @@ class Exemption(Enum):
     SPACE_TAKEN = ("the space was taken after its reservation", "Another program has filled the disk, not the agent.")
 
     # Rights.
-    COPY_UNKNOWN = (
-        "a conflict copy that the opener did not have yet counts as a concurrent write",
-        "The copy keeps the rights that its file had.",
-    )
     OWNER_LET_IN = (
         "the owner of a file that the opener could not know is not locked out",
         "An owner can give himself any right.",
-    )
-    UNSCANNED_WRITE = (
-        "a joining host's write that no scan has seen yet counts as concurrent with the opening",
-        "An instant later, it would have been written into the open directory.",
     )
     OPEN_AT_OPENING = (
         "a file that is open on the receiver holds up no opening",

@@ -427,7 +427,8 @@ def could_read(record: Record, user: int, path: str, file: State) -> bool:
     """Whether the users' acts have an order on one shared file system in which a user can read a file at some moment.
 
     That takes an act for the file and one for each directory above it. All must admit him, and none may have been
-    replaced before another was made. A directory outlasts a removal that meets a write of the file (docs/conflicts.md).
+    replaced before another was made. A directory outlasts a removal that meets a write of the file, a conflict
+    copy outlasts later writes of its original, and what a new host brings along replaces nothing (docs/conflicts.md).
     """
     writes = [act for act in record.acts if act.after and act.after.secret == file.secret and act.is_at(path)]
     above = (
@@ -436,14 +437,18 @@ def could_read(record: Record, user: int, path: str, file: State) -> bool:
     choices = [[act for act in acts if user in ever_admitted(record.rights_sources(act))] for acts in (writes, *above)]
     removals = (act for place in ancestors(path) for act in record.by_path[place] if act.after is None)
     beaten = sum(act.bit for act in removals if any(map(act.is_concurrent, writes)))
+    beaten |= sum(act.bit for act in record.found)
     ends = {act: sum(later.bit for later in record.replacers(act)) & ~beaten for acts in choices for act in acts}
+    ends |= {act: 0 for act in writes if is_copy(path) and act.path != path}
     return any(not any(act.past & ends[other] for act, other in permutations(acts, 2)) for acts in product(*choices))
 
 
 class Disclosure(Judge):
     """No user can read a file by an agent's work that he could not read by a user's, or by concurrent ones together.
 
-    To remove a directory and make it again may look like a chmod to any scan.
+    To remove a directory and make it again may look like a chmod to any scan. A conflict copy that the opener of a
+    directory did not have, and a joining host's write of the last instant, are concurrent with the opening
+    (docs/security.md, "Local users").
     """
 
     name = "disclosure"
@@ -486,6 +491,8 @@ class Disclosure(Judge):
             self._has_rival_owners(path, gained)
             or self._has_concurrent_grant(host, path, gained)
             or (not host.excludes(path) and self._both_take_effect(host, path))
+            or (host.joining and any(self._is_unscanned(host, act) for act in self.record.by_path[path]))
+            or (is_copy(path) and self._was_unknown_to_opener(host, path, gained))
         )
         state = self.record.disks[host.number].view[path]
         return is_merged and all(could_read(self.record, user, path, state) for user in gained)
@@ -500,16 +507,12 @@ class Disclosure(Judge):
             _may_be_unknown(self.world, host, act) for act in writes
         ):
             return Exemption.OWNER_LET_IN
-        if host.joining and any(self._is_unscanned(host, act) for act in self.record.by_path[path]):
-            return Exemption.UNSCANNED_WRITE
         if self._follows_forgotten_closing(host, path, gained):
             return Exemption.FORGOTTEN_CLOSING
         if path in host.open_paths() and state not in self._heads_at(path):
             return Exemption.OPEN_AT_OPENING
         if self._is_handed_over(host, path, gained):
             return Exemption.HANDED_OVER
-        if is_copy(path) and self._was_unknown_to_opener(host, path, gained):
-            return Exemption.COPY_UNKNOWN
         return None
 
     def _follows_forgotten_closing(self, host: Host, path: str, gained: set[int]) -> bool:
