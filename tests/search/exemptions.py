@@ -136,7 +136,6 @@ class Exemption(Enum):
         "a mass deletion that is not sent yet gives way to any change",
         "A deletion that may be a mistake keeps too much rather than too little.",
     )
-    COULD_NOT_SCAN = ("the host could not scan in the last 5 s", "The count catches up with the next scan.")
 
     # Order, promptness and traffic beside a fault.
     UNWATCHED = (

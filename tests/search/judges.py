@@ -612,9 +612,17 @@ class Holds(Judge):
             kept -= {act.path for act in deletions if any(map(act.is_concurrent, self.record.rivals(act)))}
             moves = (act for act in deletions if act.moved and disk.shown.get(act.path) is act)
             kept -= {act.path for act in moves if any(same_content(act.before, state) for state in present)}
-            if self.world.troubled(host, self.world.now - HOLDING, "pause", "stall", "full"):
-                doubt = Exemption.COULD_NOT_SCAN
+            scanned = self._scanned_until(host)
+            kept -= {act.path for act in deletions if act.time > scanned}
             self.check(held.gone >= len(kept), f"{told}, but the others have {len(kept)} that it lacks", doubt)
+
+    def _scanned_until(self, host: Host) -> int:
+        """The time up to which a host has had `HOLDING` to scan its users' changes."""
+        time = self.world.now - HOLDING
+        for trouble in reversed(self.world.troubles):
+            if trouble.host is host and trouble.kind in ("pause", "stall", "full") and trouble.lasted_until(time):
+                time = min(time, trouble.start - HOLDING)
+        return time
 
 
 def _entries(view: View) -> Entries:
