@@ -161,10 +161,6 @@ class Exemption(Enum):
         "The renamed state exists nowhere any more.",
     )
     MADE_ELSEWHERE = ("another host has made a directory of the same name", "Two directories are merged file by file.")
-    SOURCE_LOST = (
-        "a receiver has lost its own copy of the content",
-        "It has to fetch the content after all, which takes a moment.",
-    )
     VIEW_TIMEOUT = (
         "two hosts disagree on who is online, and have not timed out yet",
         "The wait ends by itself within 40 s.",

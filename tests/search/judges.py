@@ -785,7 +785,8 @@ class Together(Judge):
     As for `Order`, its agent must be watching.
 
     While no host is in trouble, a small write reaches all hosts at once, and overtakes any transfer. Slow disks and
-    lost frames may delay it by seconds.
+    lost frames may delay it by seconds. A receiver that has just lost its own copy of the content has to fetch it: it
+    may be later than the others, but has the same deadline.
     """
 
     name = "together"
@@ -848,7 +849,8 @@ class Together(Judge):
                 others = (host for host in world.hosts if host.number != act.host)
                 times = [world.first_arrivals.get((host, act), act.time) for host in others]
                 took = ", ".join(f"{(time - act.time) / SECOND:.3f} s" for time in times)
-                is_prompt = max(times) - act.time < deadline and (is_slow or max(times) - min(times) < self._SPREAD)
+                is_at_once = is_slow or max(times) - min(times) < self._SPREAD or self._lost_its_source(act)
+                is_prompt = max(times) - act.time < deadline and is_at_once
                 self.check(bool(is_prompt), f"{act} has reached the others after {took}", self._doubt(act))
 
     def _lost_its_source(self, act: Act) -> bool:
@@ -859,8 +861,6 @@ class Together(Judge):
     def _doubt(self, act: Act) -> Exemption | None:
         if any(one.start <= act.time + self._PROMPT and one.lasted_until(act.time) for one in self.world.whole_holds):
             return Exemption.TREE_HELD
-        if self._lost_its_source(act):
-            return Exemption.SOURCE_LOST
         if any(self.holds_rights(host.number, act) for host in self.world.hosts):
             return Exemption.HELD_RIGHTS
         return self.record.void.get(act)
