@@ -97,10 +97,6 @@ class Exemption(Enum):
         "a host's disk was replaced just before, so its index knows no inode",
         "The change looks like a replacement, and both versions are kept.",
     )
-    SEEDED = (
-        "a new host may have been copied from the writer's disk",
-        "The administrator has carried the ignored file there himself.",
-    )
     IN_DOUBT = ("the tree is in doubt", "Such a host asks before it deletes, whatever the count.")
     UNINDEXED = (
         "a new file that the index could not record is deleted before the tree resumes",

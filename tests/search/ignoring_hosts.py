@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Container, Iterable
 from fnmatch import fnmatchcase
 from itertools import chain, combinations
@@ -126,7 +127,7 @@ class Ignored(judges.Judge):
     """No agent replaces, removes or creates what its host ignores, and content that is written there stays there.
 
     An agent may move it aside with its directory. A synced file may be replaced by an ignored one, or leave one as its
-    conflict copy.
+    conflict copy. A file that came with a copied disk counts as written on that host, too.
     """
 
     name = "ignored"
@@ -136,6 +137,13 @@ class Ignored(judges.Judge):
         self._history = world.rules
         self._writes: dict[str, list[Act]] = {}
         """By content: the acts that have put it at a path."""
+        self._seeds = defaultdict[str, list[tuple[Host, str, State, int]]](list)
+        """By content: where and when an administrator has put it with a whole disk."""
+
+    def disk_replaced(self, host: Host) -> None:
+        self._history.update(host)
+        for path, state in self.record.disks[host.number].view.items():
+            self._seeds[state.content].append((host, path, state, self.world.now))
 
     def user_acted(self, host: Host, acts: list[Act]) -> None:
         for act in acts:
@@ -159,15 +167,11 @@ class Ignored(judges.Judge):
             return
         writers = ((self.world.hosts[act.host], act) for act in writes)
         is_private = all(self._history.surely_ignores(one, act.path, act.after, act.time) for one, act in writers)
-        doubt = self._is_seeded(writes[0].time) if is_private else None
-        self.check(not is_private, f"{host.name} has got {path} = {after}, which its writer ignores", doubt)
+        is_private &= all(self._history.surely_ignores(*seed) for seed in self._seeds[after.content])
+        self.check(not is_private, f"{host.name} has got {path} = {after}, which its writer ignores")
         if before is None and not is_copy(path):
             is_unwanted = self._history.surely_ignores(host, path, after, writes[0].time)
             self.check(not is_unwanted, f"{host.name} has got {path} = {after}, which it ignores")
-
-    def _is_seeded(self, since: int) -> Exemption | None:
-        is_replaced = any(self.world.troubled(host, since, "replaced") for host in self.world.hosts[1:])
-        return Exemption.SEEDED if is_replaced else None
 
 
 class _TrueWords(judges.TrueWords):

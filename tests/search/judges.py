@@ -52,6 +52,9 @@ class Judge:
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         """One job of an agent has changed the tree."""
 
+    def disk_replaced(self, host: Host) -> None:
+        """An administrator has given a host another tree and another state."""
+
     def status_told(self, host: Host, status: Status) -> None:
         """An agent has just answered."""
 

@@ -405,6 +405,8 @@ class Faults:
             knowledge.view = self._disk.view()
             self._world.record.disk_replaced(self._host.number, knowledge, reason)
             self._state_lost()
+            for judge in self._world.judges:
+                judge.disk_replaced(self._host)
 
     def _state_lost(self) -> None:
         self._world.record.state_lost([host.number for host in self._world.hosts if host.joining])
