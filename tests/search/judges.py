@@ -984,5 +984,4 @@ class Cost(Judge):
             for path in paths:
                 is_touched = is_copy(path) or not self._touched.isdisjoint((path, *ancestors(path)))
                 fault = f"{host.name} has examined {path}, which nobody has changed"
-                doubt = self.by_0_2_0(world.now, host.number)
-                self.check(is_touched or view[path].content in self._written, fault, doubt)
+                self.check(is_touched or view[path].content in self._written, fault)

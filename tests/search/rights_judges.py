@@ -56,13 +56,21 @@ def _by_0_2_0(judge: Judge, host: Host, path: str) -> Exemption | None:
 
 
 def _by_old_agent(judge: Judge, host: Host, path: str) -> Exemption | None:
-    """0.3.0 is judged where users have never changed any rights. What new hosts make of its work is always judged."""
-    if host.release is not Release.V0_3_0:
-        return _by_0_2_0(judge, host, path)
-    record = judge.record
-    histories = ([act.after for act in record.by_path[place] if act.after] for place in (path, *ancestors(path)))
-    has_varied = any(len({(state.kind, state.rights) for state in states}) > 1 for states in histories)
-    return Exemption.OF_0_3_0 if judge.world.now >= judge.world.began and (has_varied or is_copy(path)) else None
+    """Old agents are judged where users change no rights. What new hosts make of 0.3.0's work is always judged."""
+    record, began = judge.record, judge.world.began
+    doubt = Exemption.OF_0_3_0 if host.release is Release.V0_3_0 else _by_0_2_0(judge, host, path)
+    if doubt is None or judge.world.now < began:
+        return None
+    acts = (act for place in (path, *ancestors(path)) for act in record.by_path[place] if act.time >= began)
+    return doubt if is_copy(path) or any(_varies_rights(record, act) for act in acts) else None
+
+
+def _varies_rights(record: Record, act: Act) -> bool:
+    """Whether an act gives a path another kind or other rights than some other act does."""
+    states = (other.after for other in record.by_path[act.path] if other.after is not None)
+    return act.after is not None and any(
+        (state.kind, state.rights) != (act.after.kind, act.after.rights) for state in states
+    )
 
 
 def _by_accident(judge: Judge, path: str, state: State) -> Exemption | None:
@@ -204,8 +212,8 @@ class Access(Judge):
                 sources = [state for act in current for state in self.record.rights_sources(act)]
                 refused = always_admitted(sources) - admitted(after)
                 doubt = _by_old_agent(self, host, path) or (_by_accident(self, path, after) if refused else None)
-                if after.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
-                    doubt = doubt or self.by_0_2_0_at(self.world.began, path)
+                if after.kind == "dir" and len({act.after.rights for act in acts}) > 1:
+                    doubt = doubt or self.by_0_2_0_at(self.world.began, path)  # a new time beats new attributes
                     doubt = doubt or (self._by_lost_state(after, acts, current) if refused else None)
                 is_rejoining = refused and all(_precedes_rejoin(self.world, act) for act in current)
                 doubt = doubt or (Exemption.NOT_JOINED if is_rejoining else None)
@@ -265,7 +273,7 @@ class Prompt(Judge):
 
     def _case(self, host: Host, act: Act) -> Case:
         took = self._arrivals.get((host.number, act), self.world.now) - act.time
-        doubt = Exemption.OF_0_3_0 if host.is_old else None
+        doubt = Exemption.OF_0_3_0 if host.is_old and self.world.troubled(host, act.time, "open") else None
         return took < self._LIMIT, f"{act} has taken {took / SECOND:.1f} s to {host.name}", doubt
 
     def _is_undisputed(self, act: Act) -> bool:
