@@ -310,8 +310,10 @@ class Merge(Judge):
                     doubt = doubt or Exemption.RIGHTS_AS_EDIT
                 self.check(path not in view, f"a change of rights has beaten {others[0]}", doubt)
             elif all(act.in_place and act.before != act.after for act in rivals) and _has_kind(view, base):
-                doubt = self._doubt(path, acts) or _by_accident(self, path, view[path])
-                if self._is_mixed(rivals) or not self.record.presumed.isdisjoint(acts):
+                doubt = _by_accident(self, path, view[path])
+                if any(map(self.record.void.get, acts)):
+                    cases = (self._of_firm_changes(path, view[path]),)
+                elif self._is_mixed(rivals) or not self.record.presumed.isdisjoint(acts) or any(self._unindexed(acts)):
                     cases = tuple(self._of_whole_versions(view[path], base, rivals))
                 else:
                     cases = (*self._of_content(view, base, others), *_of_rights(view[path], base, rivals))
@@ -321,7 +323,7 @@ class Merge(Judge):
         return any(host.ran(self.world.scenario.release, rivals[0].time) for host in self.world.hosts)
 
     def _of_whole_versions(self, state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
-        """Beside an old agent or a presumed act, one side's rights may win, and an edit may become a copy."""
+        """Beside an old agent, a presumed act or a new disk, one side's rights may win, and an edit be a copy."""
         sources = [source for act in _heads(rivals) for source in self.record.rights_sources(act)]
         holds = is_merge(state, sources)
         is_set_back = not holds and state.kind == "dir" and any(state == act.before for act in rivals)
@@ -329,6 +331,15 @@ class Merge(Judge):
         yield holds, f"is {state}, which has the rights of neither side", doubt
         for edit in _heads([act for act in rivals if not act.is_of_rights]) if base.after.kind == "file" else ():
             yield self.record.disks[0].holds(edit), f"has lost {edit}", None
+
+    def _of_firm_changes(self, path: str, state: State) -> Case:
+        """A change that is set back, or a joining host's, may be dropped. None returns that a firm one has replaced."""
+        record = self.record
+        acts = (act for act in record.by_path[path] if act.after is not None and act.after.kind == state.kind)
+        standing = (act for act in acts if record.may_return(act) or set(record.replacers(act)) <= record.void.keys())
+        sources = [source for act in standing for source in record.rights_sources(act)]
+        doubt = self.by_0_2_0_at(self.world.began, path) if state.kind == "dir" else None
+        return bool(sources) and is_merge(state, sources), f"is {state}, whose rights users have replaced", doubt
 
     def _of_mass_deletion(self, deletions: list[Act]) -> Exemption | None:
         """The exemption for deletions that are so many that their host waits before it sends them."""
