@@ -66,6 +66,8 @@ class SimulatedNames:
     def __init__(self, world: World) -> None:
         self._world = world
         self._outages: dict[Host, list[tuple[int, int]]] = {host: [] for host in world.hosts}
+        self._failed_until: dict[int, int] = {}
+        """By id: the end of the last outage that a look-up of it has met."""
         """By host: what its service does, and until when (ns)."""
 
     def install(self) -> None:
@@ -84,12 +86,11 @@ class SimulatedNames:
             await trio.sleep(op.ms / 1000)
 
     def excuse(self, act: Act) -> Exemption | None:
-        """The exemption for an act that an outage may delay: it needs an account, or a directory above it does."""
-        world = self._world
-        if not any(world.troubled(host, act.time - HEALING, "names") for host in world.hosts):
-            return None
-        states = (one.after for path in (act.path, *ancestors(act.path)) for one in world.record.by_path[path])
-        return Exemption.NO_ACCOUNT if any(one and (one.uid or one.gid) for one in states) else None
+        """The exemption for an act that needs an account whose look-up has failed or hung, or lies below such a path."""
+        acts = (other for path in (act.path, *ancestors(act.path)) for other in self._world.record.by_path[path])
+        numbers = {number for other in acts if other.after for number in (other.after.uid, other.after.gid) if number}
+        has_failed = any(self._failed_until.get(number, 0) > act.time - HEALING for number in numbers)
+        return Exemption.NO_ACCOUNT if has_failed else None
 
     def _start(self, question: Question) -> Future[Answer]:
         world, future = self._world, Future[Answer]()
@@ -98,7 +99,10 @@ class SimulatedNames:
         kind, end = next((one for one in self._outages[world.working.host] if one[1] > world.now), (None, 0))
         found = None if kind in (FAILS, DENIES) else (b"u%d" % number, number)
         answer = partial(_answer, future, found, "Connection refused" if kind == FAILS else "")
-        if kind in (HANGS, IS_SLOW) or (kind == IS_SLOW_FOR_ONE and number == USERS[0]):
+        is_late = kind in (HANGS, IS_SLOW) or (kind == IS_SLOW_FOR_ONE and number == USERS[0])
+        if is_late or found is None:
+            self._failed_until[number] = max(end, self._failed_until.get(number, 0))
+        if is_late:
             world.timeline.at(end if kind == HANGS else world.now + _SLOW, answer)
         else:
             answer()
@@ -148,7 +152,8 @@ class Moves(Judge):
                 self.check(time_ns < max(ended, self.record.acts[-1].time) + HEALING, fault)
 
     def _doubt(self, old: Act, new: Act) -> Exemption | None:
-        others = (act for path in (old.path, new.path) for act in self.record.by_path[path])
+        removals = (act for act in self.record.by_path[old.path] if act.after is None)
+        others = (*removals, *(act for act in self.record.by_path[new.path] if not act.is_of_rights))
         above = (act for path in ancestors(new.path) for act in self.record.by_path[path] if act.after is None)
         if any(not new.follows(act) and act.time != new.time for act in (*others, *above)):
             return Exemption.NAME_CHANGED_AGAIN
