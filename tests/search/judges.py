@@ -29,6 +29,8 @@ MARK = b" plain text "
 """It is in each file."""
 SMALL = 10_000
 """A file of fewer bytes is small."""
+_SMALL_CHANGE = 64
+"""A change of so many entries still overtakes a transfer."""
 MASS = 20
 """Fewer deletions are never a mass deletion."""
 HOLDING = 5 * SECOND
@@ -72,6 +74,15 @@ class Judge:
         above = (act for path in ancestors(file.path) for act in self.record.by_path[path] if act.host == host)
         recent = (act for act in above if act.time >= self.world.began and abs(act.time - file.time) < 60 * SECOND)
         return any(map(self.record.changes_rights, recent)) and self._mass_deleted(host, file.time)
+
+    def is_in_bulk(self, act: Act) -> bool:
+        """Whether a large file, or more paths than a small change has, were under way with an act."""
+        world = self.world
+        since_start = (other for other in self.record.acts if other.time >= world.began)
+        unsent = [other for other in since_start if other.after and not world.was_everywhere(other, act.time)]
+        is_large = any(other.after.size >= SMALL for other in unsent)
+        near = {other.path for other in self.record.acts if other.time >= max(act.time - SECOND, world.began)}
+        return is_large or len(near) > _SMALL_CHANGE
 
     def check(self, holds: bool, fault: str, exemption: Exemption | None = None) -> None:
         """Count one case. One that an exemption covers is not judged, even if it holds: it could not have failed."""
@@ -405,8 +416,13 @@ class Order(Judge):
                 yield holds, f"{host.name} has {pointer} before {file}", doubt
 
     def _may_lag(self, file: Act) -> bool:
-        """Whether an ordinary write may overtake a file. Small ones go in the order of their scans, unless missed."""
-        return file.moved or file.after.size >= SMALL or not self.world.is_calm(file.time, self.world.now)
+        """Whether an ordinary write may overtake a file. Small ones go in the order of their scans, unless missed.
+
+        One that was renamed waits for older transfers.
+        """
+        if file.after.size >= SMALL or not self.world.is_calm(file.time, self.world.now):
+            return True
+        return file.moved and self.is_in_bulk(file)
 
     def _doubt(self, host: Host, pointer: Act, file: Act) -> Exemption | None:
         acts = self.record.by_path[pointer.path]
@@ -785,7 +801,7 @@ class Progress(Judge):
 
 class Together(Judge):
     """A directory that is renamed to a new name appears in one step, with all closed files that are unchanged since.
-    As for `Order`, its agent must be watching.
+    As for `Order`, its agent must be watching, unless the directory is a small change.
 
     While no host is in trouble, a small write reaches all hosts at once, and overtakes any transfer. Slow disks and
     lost frames may delay it by seconds. A receiver that has just lost its own copy of the content has to fetch it: it
@@ -821,7 +837,7 @@ class Together(Judge):
                     doubt = Exemption.DISK_FULL
                 if self._changed_while_missed(host, directory):
                     doubt = Exemption.MISSED_RENAME
-                if directory in self.world.unwatched:
+                if directory in self.world.unwatched and self.is_in_bulk(directory):
                     doubt = Exemption.UNWATCHED
                 if self._is_made_elsewhere(directory):
                     doubt = Exemption.MADE_ELSEWHERE

@@ -278,7 +278,9 @@ class World:
             recent = (
                 act for act in self.record.acts if act.time > self.now - self._watching and act.host == host.number
             )
-            self.unwatched.update(act for act in recent if act.moved)
+            others = [other for other in self.hosts if other is not host]
+            unsent = (act for act in recent if not any(self.had_before(other, act, self.now) for other in others))
+            self.unwatched.update(act for act in unsent if act.moved)
         try:
             yield
             self.progress.trouble_ends(host)
