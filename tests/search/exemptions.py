@@ -16,45 +16,12 @@ class Exemption(Enum):
 
     # Old agents. No change of the current release can remove these.
     OF_0_2_0 = (
-        "an agent of 0.2.0",
-        "Fixes hold on upgraded hosts only, and docs/upgrade.md lists the faults of that release.",
+        "a known fault of 0.2.0",
+        "Fixes hold on upgraded hosts only. Each judge exempts only what such an agent took part in.",
     )
     OF_0_3_0 = (
-        "an agent of 0.3.0, on its own host",
-        "It sets rights and holds deletions by its former rules until it is upgraded.",
-    )
-    RIGHTS_AS_EDIT = (
-        "an old agent takes a change of rights for an edit, which beats a deletion",
-        "A file too many stays, and no content is lost.",
-    )
-    MISREAD_SWAP = (
-        "0.2.0 takes a directory swap for a rollback",
-        "It asks the administrator, whose restore takes the renames back.",
-    )
-    OLD_RELAY = (
-        "0.2.0 relays a peer's pointer in place of its own queued one",
-        "The pointer is early for a moment, and only through an old host.",
-    )
-    OLD_LOST_SOURCE = (
-        "0.2.0 doesn't wait for a file whose local source its user has changed",
-        "The file follows, and only the old host shows the gap.",
-    )
-    OLD_LEFT_OUT = (
-        "0.2.0 confirms a file that it has left out, because its user has changed a directory above",
-        "The next comparison brings the file to the old host.",
-    )
-    OLD_OVERLOOKS = (
-        "0.2.0 overlooks a change that it meets while its index is full",
-        "The change stays on its disk, and a full scan finds it.",
-    )
-    OLD_FULL_SCAN = (
-        "0.2.0 needs a full scan after its index was full",
-        "A restart, such as that of the upgrade, brings the trees together.",
-    )
-    OLD_DIRECTORY_TIME = ("0.2.0 has an outdated time of a directory", "Nothing differs but that time.")
-    OLD_LOCKS = (
-        "0.2.0 records no locks, and heard no stand-in",
-        "docs/upgrade.md says to let locked commands end before an old agent restarts.",
+        "a known fault of 0.3.0",
+        "It sets and merges rights, and holds deletions, by its former rules until it is upgraded.",
     )
 
     # Disks that were erased, set back or newly brought in.

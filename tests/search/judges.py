@@ -451,16 +451,16 @@ class Order(Judge):
         relays = [one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit]
         rivals = {act.host for act in acts if act.is_concurrent(pointer)} - {host.number, pointer.host}
         if self.by_0_2_0(pointer.time, *rivals.intersection(one.number for one in relays)):
-            return Exemption.OLD_RELAY
+            return Exemption.OF_0_2_0  # it relays a peer's pointer in place of its own queued one
         if any(one is not host and self.record.is_behind(one.number, file) for one in relays):
             return Exemption.RELAYED  # it was judged there
         own = (act for act in self.record.acts if act.host == host.number and act.time >= self.world.began)
         replaced = (act.before for act in own if not same_content(act.before, act.after))
         if self.by_0_2_0(file.time, host.number) and any(same_content(old, file.after) for old in replaced):
-            return Exemption.OLD_LOST_SOURCE
+            return Exemption.OF_0_2_0  # it doesn't wait for a file whose local source has changed
         above = (act for path in ancestors(file.path) for act in self.record.by_path[path] if act.host == host.number)
         if self.by_0_2_0(file.time, host.number) and any(map(file.is_concurrent, above)):
-            return Exemption.OLD_LEFT_OUT
+            return Exemption.OF_0_2_0  # it confirms a file that it has left out for a change above
         return self.record.void.get(file) or self.record.void.get(pointer)
 
 
@@ -508,7 +508,7 @@ class TrueWords(Judge):
         writer = self.world.hosts[act.host]
         had_full_index = writer.runs_0_2_0 and writer in self.world.needing_full_scan()
         if had_full_index and self.world.troubled(writer, act.time, "full"):
-            return Exemption.OLD_OVERLOOKS
+            return Exemption.OF_0_2_0  # it overlooks a change while its index is full
         standing = self.record.disks[other.number].view.get(act.path)
         twins = (one for one in self.record.by_path[act.path] if one.is_concurrent(act) and one.after == standing)
         if act.after is None and standing is not None and standing.kind == "dir" and any(twins):
@@ -605,7 +605,7 @@ class Holds(Judge):
         renames = [act for act in recent if act.host == host.number and act.moved]
         if not host.runs_0_2_0 or len(renames) < MASS:
             return None
-        reason, host.in_doubt = Exemption.MISREAD_SWAP, True
+        reason, host.in_doubt = Exemption.OF_0_2_0, True
         for act in renames:
             self.record.void[act] = self.record.perished[act] = reason
         return reason
@@ -741,7 +741,7 @@ class Locks(Judge):
         doubt = Exemption.LOCK_FORGOTTEN if has_forgotten else None
         has_restarted = has_record and self.world.troubled(host, old.since, "down")
         if not old.is_recorded and has_restarted and self._was_alone(host):
-            doubt = Exemption.OLD_LOCKS
+            doubt = Exemption.OF_0_2_0  # it records no locks, and has heard no stand-in
         fault = f"{host.name} gets a lock {ago / SECOND:.1f} s after the vanishing of {old.host.name}, which holds it"
         self.check(ago >= self.GRACE, fault if vanished else f"{host.name} and {old.host.name} hold one lock", doubt)
 

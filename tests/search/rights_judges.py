@@ -307,7 +307,8 @@ class Merge(Judge):
             if base.after.kind == "file" and others and all(act.after is None for act in others):
                 doubt = self._doubt(path, acts) or (self._of_mass_deletion(others) if path in view else None)
                 if path in view and self._is_mixed(rivals):
-                    doubt = doubt or Exemption.RIGHTS_AS_EDIT
+                    # An old agent takes a change of rights for an edit.
+                    doubt = doubt or (Exemption.OF_0_2_0 if self.world.scenario.has_0_2_0 else Exemption.OF_0_3_0)
                 self.check(path not in view, f"a change of rights has beaten {others[0]}", doubt)
             elif all(act.in_place and act.before != act.after for act in rivals) and _has_kind(view, base):
                 doubt = _by_accident(self, path, view[path])

@@ -90,7 +90,7 @@ def test_the_summary_counts_old_releases_and_exemptions(runner, capsys):
     assert main(["--old", "0.3.0", "--seeds", "2", "--unguided"]) == 0
     summary = capsys.readouterr().out
     assert "0 with an agent of 0.2.0, 2 with an agent of 0.3.0" in summary
-    assert f"{len(Exemption)} exemptions: " in summary and f"never applied: {Exemption.OLD_LOCKS}" in summary
+    assert f"{len(Exemption)} exemptions: " in summary and f"never applied: {Exemption.OF_0_2_0}" in summary
 
 
 @pytest.mark.slow

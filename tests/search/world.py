@@ -311,7 +311,7 @@ class World:
     def needing_full_scan(self) -> dict[Host, Exemption]:
         """The hosts that may know of a change only after a full scan, each with the reason."""
         filled = (self.hosts[op.host] for op in self.scenario.operations if op.do == "fill" and op.other)
-        return {host: Exemption.OLD_FULL_SCAN for host in filled if host.runs_0_2_0}
+        return {host: Exemption.OF_0_2_0 for host in filled if host.runs_0_2_0}
 
     def troubled(self, host: Host, since: int, *kinds: str) -> bool:
         """Whether a host has had trouble since a time: of one of these kinds, or of any."""
@@ -352,7 +352,7 @@ class World:
                     and one._replace(mtime_ns=two.mtime_ns) == two
                     and self._has_stale_time(path, 0, host.number)
                 ):
-                    self.excuse_difference(Exemption.OLD_DIRECTORY_TIME)
+                    self.excuse_difference(Exemption.OF_0_2_0)
                     continue
                 return f"{path or '.'} is {one or 'missing'} on h0, and {two or 'missing'} on {host.name}"
         return None
