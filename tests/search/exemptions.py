@@ -25,46 +25,22 @@ class Exemption(Enum):
     )
 
     # Disks that were erased, set back or newly brought in.
-    ERASED = ("lost with a disk", "Replication is asynchronous: what only the erased disk had can't survive.")
-    ROLLED_BACK = ("lost in a rollback", "The administrator has discarded the only disk that had it.")
-    SET_BACK = (
-        "a tree that was set back",
-        "An old snapshot must not overwrite the cluster, so its differences may be undone.",
+    DESTROYED = (
+        "the only disk that had it was erased or rolled back",
+        "Replication is asynchronous: what no other host had yet can't survive.",
     )
-    STATE_LOST = ("the state was lost", "Without its index, a host can't tell its unsent changes from outdated files.")
-    UNSENT_IN_SNAPSHOT = (
-        "unsent in a snapshot",
-        "It may be the only copy of a write, so it is kept rather than dropped.",
+    SET_BACK = (
+        "a snapshot has brought former versions back",
+        "They must not overwrite the cluster, but one may be the only copy of a write. So each may go or stay.",
+    )
+    NO_HISTORY = (
+        "a host's index is lost, or is not that of its tree",
+        "The host can't tell its own changes from outdated files. So it keeps both, or asks before it deletes.",
     )
     NOT_JOINED = (
-        "a host that has not joined defers to the cluster",
-        "A new host must not overwrite or delete what the members have.",
+        "a host has not joined yet",
+        "Until its first merge it exchanges no changes, and in that merge the members' versions win.",
     )
-    PAIR_NOT_JOINED = (
-        "one of the two hosts has not joined",
-        "A new host takes changes only after its first merge, as its status says.",
-    )
-    JOIN_BESIDE_ROLLBACK = (
-        "a joining host takes the first member's version, although that member was rolled back",
-        "The former rights last only until it meets another member.",
-    )
-    WRITE_WITHOUT_STATE = (
-        "a host without its state has written into a directory, which so counts as made there",
-        "In doubt, the more closed rights stand, and a chmod opens them.",
-    )
-    FORGOTTEN_CLOSING = (
-        "a host without its state can't tell that its file follows another host's closing",
-        "The closing is on its way, and the history that orders the two is gone.",
-    )
-    OLD_VERSION_BROUGHT = (
-        "a host with a new disk has brought an old version along",
-        "It can't prove that its file is outdated, so that is kept as a copy.",
-    )
-    UNKNOWN_INODE = (
-        "a host's disk was replaced just before, so its index knows no inode",
-        "The change looks like a replacement, and both versions are kept.",
-    )
-    IN_DOUBT = ("the tree is in doubt", "Such a host asks before it deletes, whatever the count.")
     UNINDEXED = (
         "a new file that the index could not record is deleted before the tree resumes",
         "A file too many comes back, and no content is lost.",

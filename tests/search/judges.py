@@ -18,7 +18,7 @@ from .disk import State, View, ancestors, is_copy, is_stashed
 from .exemptions import Exemption
 from .kernel import MS, SECOND, START
 from .permissions import is_merge
-from .record import DESTROYED, Act, Change, Record, same_content
+from .record import Act, Change, Record, same_content
 from .releases import Release
 
 if TYPE_CHECKING:
@@ -154,7 +154,7 @@ class Loss(Judge):
                 continue
             if act in self.record.presumed or self._is_of_a_synced_link(act):
                 continue
-            is_destroyed = self.record.perished.get(act) in DESTROYED
+            is_destroyed = self.record.perished.get(act) == Exemption.DESTROYED
             removers = [] if is_destroyed else [other for other in removals if self._removes(other, act)]
             if removers and all(map(self._is_destroyed_rename, removers)):
                 self._check_unmoved(act, removals)
@@ -164,7 +164,7 @@ class Loss(Judge):
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
                 if not survives and self.record.void.get(act) == Exemption.UNDONE:
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
-                if not survives and self.record.void.get(act) in (Exemption.UNDONE, *DESTROYED):
+                if not survives and self.record.void.get(act) in (Exemption.UNDONE, Exemption.DESTROYED):
                     survives = act.moved and act.after in self.record.disks[0].view.values()  # at its old path
                 self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
 
@@ -260,7 +260,7 @@ class Outcome(Judge):
             if all(replacers) and any(self._may_be_mistaken(act, twin) for act, twin in permutations(acts, 2)):
                 doubts.append(Exemption.EQUAL_WRITES)
             if any(map(self.record.may_return, acts)):
-                doubts.append(Exemption.UNSENT_IN_SNAPSHOT)
+                doubts.append(Exemption.SET_BACK)
             if self._was_changed_while_kept(path, state):
                 doubts.append(Exemption.KEPT_VERSION_CHANGED)
             is_as_written = any(act.after == state for act in acts)
@@ -567,7 +567,7 @@ class Holds(Judge):
     def _check_reason(self, host: Host) -> None:
         knows_ages = not self.world.commanded_at and not self.world.troubled(host, 0)
         copies = sum(map(is_stashed, self.record.disks[host.number].view))  # they go with their directories
-        doubt = Exemption.IN_DOUBT if host.in_doubt else self.by_0_2_0(self.world.began, host.number)
+        doubt = Exemption.NO_HISTORY if host.in_doubt else self.by_0_2_0(self.world.began, host.number)
         is_allowed = self._disks[host].allows_hold(knows_ages, copies)
         if not is_allowed and host.release is Release.V0_3_0:  # it counts a deletion by another rule
             doubt = doubt or Exemption.OF_0_3_0
@@ -596,7 +596,7 @@ class Holds(Judge):
                     fault = f"{host.name} holds an ordinary tree: {held.text}"
                     self.check(host.in_doubt, fault, None if host.in_doubt else self._misread_swap(host))
                 else:
-                    self._check_deletion(host, held, Exemption.IN_DOUBT if host.in_doubt else None)
+                    self._check_deletion(host, held, Exemption.NO_HISTORY if host.in_doubt else None)
 
     def _misread_swap(self, host: Host) -> Exemption | None:
         """The exemption for 0.2.0 if it holds many renamed files. A restore then takes them back to their old paths."""
@@ -790,7 +790,7 @@ class Progress(Judge):
         pair = self.world.hosts[act.host], other
         since = self.world.now - self._CATCHING_UP
         if any(one.joining and (one.joined_at is None or one.joined_at > since) for one in pair):
-            return Exemption.PAIR_NOT_JOINED
+            return Exemption.NOT_JOINED
         deletions = sum(one.host == act.host and one.after is None for one in self.record.acts)
         is_waiting = pair[0] in self.world.in_grace and deletions >= MASS
         was_held = any(one.in_doubt and self.world.has_held(one.number, since) for one in pair)

@@ -397,13 +397,13 @@ class Faults:
             replaced = world.record.replaced_unsent(host.number)
             world.snapshots[host.number] = Snapshot(*images, knowledge, world.unsettled(host), replaced)
 
-    def _replaced(self, knowledge: Knowledge, reason: Exemption) -> None:
+    def _replaced(self, knowledge: Knowledge) -> None:
         """Tell the oracle that the tree is another one now."""
         with self._world.trouble(self._host, "replaced"):
             self._host.disks_replaced += 1
             self._host.mounted_inodes.clear()
             knowledge.view = self._disk.view()
-            self._world.record.disk_replaced(self._host.number, knowledge, reason)
+            self._world.record.disk_replaced(self._host.number, knowledge)
             self._state_lost()
             for judge in self._world.judges:
                 judge.disk_replaced(self._host)
@@ -424,7 +424,7 @@ class Faults:
                 self._empty()
                 disk.put_image(self._disk.root, snapshot.tree, exact=not op.n)
                 disk.put_image(self._disk.state, snapshot.state, exact=not op.n)
-                self._replaced(snapshot.knowledge.copy(), Exemption.ROLLED_BACK)
+                self._replaced(snapshot.knowledge.copy())
                 host.in_doubt |= bool(op.n) and not (self._disk.root / disk.PRIVATE / "id").exists()  # after a wipe
                 world.record.may_count_as_new(host.number, world.now, snapshot.unsettled)
                 world.record.unconfirmed.update(dict.fromkeys(snapshot.replaced_unsent, world.now))
@@ -458,7 +458,7 @@ class Faults:
                 self._copy_tree(disk.without_private(disk.take_image(world.hosts[0].disk.root)))
             else:
                 disk.erase(self._disk.root, 0o755)
-                self._replaced(Knowledge(), Exemption.ERASED)
+                self._replaced(Knowledge())
                 world.record.may_count_as_new(host.number, world.now, [""])
             first = len(world.record.acts) - (not op.n)
             if op.other:
@@ -497,5 +497,5 @@ class Faults:
         host, world = self._host, self._world
         unsettled = world.unsettled(world.hosts[0])
         disk.put_image(self._disk.root, image, exact=False)
-        self._replaced(world.record.disks[0].copy(), Exemption.ERASED)
+        self._replaced(world.record.disks[0].copy())
         world.record.may_count_as_new(host.number, world.now, unsettled)

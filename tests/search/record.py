@@ -11,7 +11,6 @@ from .exemptions import Exemption
 
 Change = tuple[str, State | None, State | None]
 """A path, and what stood there before and after."""
-DESTROYED = Exemption.ERASED, Exemption.ROLLED_BACK
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -175,8 +174,9 @@ class Record:
             equal = [act for act in equal if act.after.uid == after.uid] or equal
         return next((act for act in equal if not disk.arrived & act.bit), equal[-1] if equal else None)
 
-    def disk_replaced(self, host: int, new: Knowledge, reason: Exemption) -> None:
+    def disk_replaced(self, host: int, new: Knowledge) -> None:
         """What only this disk had is gone without anybody's fault."""
+        reason = Exemption.DESTROYED
         old, self.disks[host] = self.disks[host], new
         for act in self.acts:
             if old.arrived & act.bit and not any(disk.arrived & act.bit for disk in self.disks):
@@ -215,7 +215,7 @@ class Record:
         others = [disk for number, disk in enumerate(self.disks) if number not in hosts]
         for act in self.acts:
             if not any(disk.arrived & act.bit for disk in others):
-                self.void.setdefault(act, Exemption.STATE_LOST)
+                self.void.setdefault(act, Exemption.NO_HISTORY)
 
     def may_count_as_new(self, host: int, now: int, paths: Iterable[str]) -> None:
         """The agent may take what stands at these paths for a new change: concurrent with the one that others have."""
@@ -271,7 +271,7 @@ class Record:
 
     def is_destroyed(self, act: Act) -> bool:
         """Whether the only disks that an act had reached were erased or set back."""
-        return self.void.get(act) in DESTROYED
+        return self.void.get(act) == Exemption.DESTROYED
 
     def replacers(self, act: Act) -> Iterator[Act]:
         """The later acts at the same path whose users had seen this one."""

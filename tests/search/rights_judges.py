@@ -228,7 +228,7 @@ class Access(Judge):
         rolled_back = [other for other in targets if other is not host]
         is_former = any(act.after.rights == state.rights for act in acts)
         if is_joining and is_former and any(world.troubled(other, since, "replaced") for other in rolled_back):
-            return Exemption.JOIN_BESIDE_ROLLBACK
+            return Exemption.SET_BACK
         return None
 
     def _by_lost_state(self, state: State, acts: list[Act], current: list[Act]) -> Exemption | None:
@@ -237,7 +237,7 @@ class Access(Judge):
         for write in (act for act in self.record.acts if former and ancestors(act.path)[-1:] == [former[0].path]):
             is_unrelated = self.world.hosts[write.host].in_doubt and all(map(write.is_concurrent, current))
             if is_unrelated and any(map(write.follows, former)):
-                return Exemption.WRITE_WITHOUT_STATE
+                return Exemption.NO_HISTORY
         return None
 
     def _was_sent(self, act: Act) -> bool:
@@ -358,11 +358,11 @@ class Merge(Judge):
             copies = [one for one in copies if same_file(one, base.path) and view[one].content in contents]
             new = [host for host in self.world.hosts if copies and self.world.troubled(host, 0, "replaced")]
             is_brought = copies and all(any(f".conflict-{host.name}-" in one for host in new) for one in copies)
-            excuse = Exemption.OLD_VERSION_BROUGHT if is_brought else None
+            excuse = Exemption.NO_HISTORY if is_brought else None
             yield not (copies and is_first), f"has the copy {copies[:1]}, although no edits were concurrent", excuse
 
     def _doubt(self, path: str, acts: list[Act]) -> Exemption | None:
-        inodes = (Exemption.UNKNOWN_INODE for _ in self._unindexed(acts))
+        inodes = (Exemption.NO_HISTORY for _ in self._unindexed(acts))
         return next(filter(None, (*map(self.record.void.get, acts), *inodes)), None)
 
     def _unindexed(self, acts: list[Act]) -> Iterator[Act]:
@@ -528,7 +528,7 @@ class Disclosure(Judge):
         ):
             return Exemption.OWNER_LET_IN
         if self._follows_forgotten_closing(host, path, gained):
-            return Exemption.FORGOTTEN_CLOSING
+            return Exemption.NO_HISTORY
         if path in host.open_paths() and state not in self._heads_at(path):
             return Exemption.OPEN_AT_OPENING
         if self._is_handed_over(host, path, gained):

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 import pytest
 
 from tests.search.disk import State
-from tests.search.exemptions import Exemption
 from tests.search.judges import Loss, Outcome
 from tests.search.record import Record
 from tests.search.scenario import Scenario
@@ -21,7 +20,7 @@ def test_a_rename_that_a_rollback_destroys_leaves_its_file(left, is_lost):
     record.agent_changed(1, {"old": FILE})
     snapshot = record.disks[1].copy()
     record.user_changed(1, 2, {"new": FILE}, {"old", "new"}, set())
-    record.disk_replaced(1, snapshot, Exemption.ROLLED_BACK)
+    record.disk_replaced(1, snapshot)
     for host in 0, 1:
         record.agent_changed(host, dict.fromkeys(left, FILE))
     counters = {name: Counter() for name in ("exempt", "excused", "judged")}
