@@ -53,27 +53,16 @@ class Exemption(Enum):
     # Holds and restores.
     UNDONE = ("undone by restore", "The administrator has asked for it.")
     LAPSED = (
-        "a held deletion has given way, and was never approved",
-        "Nobody has confirmed the deletion, and users may rely on the file that they see.",
+        "a mass deletion that nobody has approved gives way to a concurrent change",
+        "It may be a mistake, so too much is kept rather than too little.",
     )
-    KEPT_VERSION_CHANGED = (
-        "chown -R or chmod -R has changed a kept version (decision 49)",
-        "The restored file has the rights that the command gave the whole tree.",
+    CHANGED_IN_PRIVATE = (
+        "chown -R or the like has reached a staged file or a kept version (decision 49)",
+        "The file has the rights that the command gave the whole tree.",
     )
-    HELD_RIGHTS = (
-        "a directory's new rights are held with a deletion",
-        "A hold must not stop the tree, and the file's writer relied on the former rights.",
-    )
-    OLDER_FILE_HELD = (
-        "a file that was replaced by an older one is held with a deletion",
-        "It waits for the administrator, and unrelated links must not wait with it.",
-    )
-    PAIR_HOLDS = ("one of the two hosts holds a deletion", "The status names the hold, and a decision ends it.")
-    TREE_HELD = ("the whole tree is held", "The tree is paused on all hosts until the administrator decides.")
-    HELD_WHILE_TIGHT = ("a deletion is held", "The status names the hold, and a decision ends it.")
-    MASS_DELETION_YIELDS = (
-        "a mass deletion that is not sent yet gives way to any change",
-        "A deletion that may be a mistake keeps too much rather than too little.",
+    HELD = (
+        "a change waits with a held deletion or a held tree",
+        "The status names the hold, and a decision ends it.",
     )
 
     # Order, promptness and traffic beside a fault.
@@ -131,10 +120,6 @@ class Exemption(Enum):
     LINGERS = (
         "a directory lingers in place of a file, with the file's rights or its owner's alone",
         "It keeps a concurrent write, and shows that to no further user.",
-    )
-    CHANGED_WHILE_STAGED = (
-        "a recursive change of rights has reached the file just before it got its name",
-        "An instant later, the same command would have changed it in the tree.",
     )
 
     # What needs a person, or a full scan.

@@ -262,10 +262,10 @@ class Outcome(Judge):
             if any(map(self.record.may_return, acts)):
                 doubts.append(Exemption.SET_BACK)
             if self._was_changed_while_kept(path, state):
-                doubts.append(Exemption.KEPT_VERSION_CHANGED)
+                doubts.append(Exemption.CHANGED_IN_PRIVATE)
             is_as_written = any(act.after == state for act in acts)
             if not is_as_written and any(state in host.disk.changed_while_staged for host in self.world.hosts):
-                doubts.append(Exemption.CHANGED_WHILE_STAGED)
+                doubts.append(Exemption.CHANGED_IN_PRIVATE)
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
@@ -435,11 +435,11 @@ class Order(Judge):
         if pointer in self.world.unwatched and pointer.after.kind != "link" and self._may_lag(file):
             return Exemption.UNWATCHED
         if self.record.is_older(file) and self._mass_deleted(file.host, file.time):
-            return Exemption.OLDER_FILE_HELD
+            return Exemption.HELD
         target = pointer.after.content if pointer.after is not None and pointer.after.kind == "link" else None
         leads_to_it = target in (file.path, *ancestors(file.path))
         if self.holds_rights(host.number, file) or (self.holds_rights(file.host, file) and not leads_to_it):
-            return Exemption.HELD_RIGHTS
+            return Exemption.HELD
         # A change that has met an open file arrives about a second after the closing (docs/attributes.md).
         was_open = host.last_open.get(file.path, 0) > max(file.time, self.world.now - 2 * SECOND)
         if was_open or file.path in host.open_paths():
@@ -795,7 +795,7 @@ class Progress(Judge):
         is_waiting = pair[0] in self.world.in_grace and deletions >= MASS
         was_held = any(one.in_doubt and self.world.has_held(one.number, since) for one in pair)
         if is_waiting or was_held or any(one in self.world.held_since for one in pair):
-            return Exemption.PAIR_HOLDS
+            return Exemption.HELD
         return self.record.void.get(act)
 
 
@@ -879,9 +879,9 @@ class Together(Judge):
 
     def _doubt(self, act: Act) -> Exemption | None:
         if any(one.start <= act.time + self._PROMPT and one.lasted_until(act.time) for one in self.world.whole_holds):
-            return Exemption.TREE_HELD
+            return Exemption.HELD
         if any(self.holds_rights(host.number, act) for host in self.world.hosts):
-            return Exemption.HELD_RIGHTS
+            return Exemption.HELD
         return self.record.void.get(act)
 
     def _queueing_delay(self, act: Act) -> int:
@@ -953,7 +953,7 @@ class Wire(Judge):
         pairs = ((host.number, act) for host in self.world.hosts for act in writes if act.host != host.number)
         refused = sum(act.after.size for host, act in pairs if act.after is not None and self.holds_rights(host, act))
         excess = self._sent - factor * size - 50_000
-        doubt = Exemption.HELD_RIGHTS if excess <= self._REPEATS * refused else None
+        doubt = Exemption.HELD if excess <= self._REPEATS * refused else None
         doubt = doubt or (
             Exemption.LOST_LIST if excess <= min(self._unlisted, size) * (len(self.world.hosts) - 1) else None
         )

@@ -118,7 +118,7 @@ class Space(Judge):
             if is_small and not act.moved and since < act.time < world.now - self._LIMIT and act.path == "config":
                 doubt = self.by_0_2_0(since, host.number) or self.record.void.get(act)
                 if any(world.has_held(one.number, since) for one in world.hosts):
-                    doubt = Exemption.HELD_WHILE_TIGHT
+                    doubt = Exemption.HELD
                 self.check(not self.record.is_behind(host.number, act), f"{host.name} still lacks {act}", doubt)
 
 

@@ -76,7 +76,7 @@ def _varies_rights(record: Record, act: Act) -> bool:
 def _by_accident(judge: Judge, path: str, state: State) -> Exemption | None:
     """The exemption for rights that are no user's wish for a path, and no merge of such."""
     if any(state in host.disk.changed_while_staged for host in judge.world.hosts):
-        return Exemption.CHANGED_WHILE_STAGED
+        return Exemption.CHANGED_IN_PRIVATE
     return Exemption.LINGERS if lingers_for_a_file(judge.record, path, state) else None
 
 
@@ -346,7 +346,7 @@ class Merge(Judge):
         """The exemption for deletions that are so many that their host waits before it sends them."""
         gone = [act for act in self.record.acts if act.after is None and not act.moved]
         counts = (sum(act.host == one.host and abs(act.time - one.time) < HOLDING for act in gone) for one in deletions)
-        return Exemption.MASS_DELETION_YIELDS if min(counts) >= MASS else None
+        return Exemption.LAPSED if min(counts) >= MASS else None
 
     def _of_content(self, view: View, base: Act, edits: list[Act]) -> Iterator[Case]:
         if edits and not _has_conflict(edits):
