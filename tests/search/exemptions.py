@@ -67,33 +67,26 @@ class Exemption(Enum):
 
     # Order, promptness and traffic beside a fault.
     UNWATCHED = (
-        "a rename that the kernel doesn't report can't be told from a write",
-        "No program can see more than the kernel reports.",
+        "the kernel reports no event: of a rename that no watch sees, or a write through an ignored hard link",
+        "Only a scan finds such a change, later and without its order.",
     )
     OPEN_FILE = (
         "a file that is open on the receiver holds up no other path",
-        "One open log must not stop all deployments.",
+        "One open log must not stop all deployments, or keep a whole site closed.",
     )
-    NOT_CREATED = (
-        "a file that can't be created holds up only the links to it",
-        "One file's fault is that file's alone.",
-    )
-    DISK_FULL = ("the disk is full", "What fits arrives, and the status names the rest.")
-    NO_ACCOUNT = ("its owner can't be looked up", "Other accounts' paths go on, and this one follows after the outage.")
-    RELAYED = (
-        "another host, which could not update the file, relays the pointer",
-        "One faulty file must not stop all pointers that pass through its host.",
+    FAILING_FILE = (
+        "a file fails on a host, for lack of space or of its owner's account, and other paths pass it",
+        "One file's fault must not stop the tree. The status names the file, and it follows.",
     )
     MISSED_RENAME = (
         "the directory has changed since, and the host has missed or deferred its rename",
         "The renamed state exists nowhere any more.",
     )
     MADE_ELSEWHERE = ("another host has made a directory of the same name", "Two directories are merged file by file.")
-    VIEW_TIMEOUT = (
-        "two hosts disagree on who is online, and have not timed out yet",
-        "The wait ends by itself within 40 s.",
+    TIMEOUT = (
+        "a host that hangs, or hears nothing, has not timed out yet",
+        "The wait ends by itself: within 25 s for an index write, and 40 s for a host that only sends.",
     )
-    INDEX_TIMEOUT = ("a host whose index write hangs has not timed out yet", "The wait ends by itself within 25 s.")
     LOST_LIST = (
         "content that was pushed behind a lost lock or updtree is sent again",
         "A lost frame costs one repeat for each receiver.",
@@ -109,10 +102,6 @@ class Exemption(Enum):
         "the owner of a file that the opener could not know is not locked out",
         "An owner can give himself any right.",
     )
-    OPEN_AT_OPENING = (
-        "a file that is open on the receiver holds up no opening",
-        "One open log must not keep a whole site closed.",
-    )
     HANDED_OVER = (
         "a change that both admits and shuts out users comes after the files that it waits for",
         "Only the directory's former users see the file, and only until the change arrives.",
@@ -127,31 +116,14 @@ class Exemption(Enum):
         "a private directory is replaced beside a write in it, and a local user may have done so",
         "Otherwise root would hand one user's files to another; the status names the directory.",
     )
-    EXCLUDED_IN_THE_WAY = (
-        "the administrator removes an excluded file that is in the way",
+    IN_THE_WAY = (
+        "the administrator removes an excluded or ignored file that is in the way",
         "No agent may delete a file that is not synced; the status names it.",
-    )
-    IGNORED_IN_THE_WAY = (
-        "the administrator removes an ignored file that is in the way",
-        "No agent may delete a file that is not synced; the status names it.",
-    )
-    UNREPORTED = (
-        "a write through an ignored hard link waits for a full scan",
-        "Ignored paths are not watched, as their user has asked.",
     )
 
     # What the oracle can't tell from the disks. The user sees no fault.
-    EQUAL_WRITES = (
-        "a disk doesn't show which of two equal writes its user has replaced",
-        "The write that stands may have been concurrent with all later ones.",
+    AMBIGUOUS = (
+        "two acts have the same result, and the disk doesn't show which has arrived",
+        "By one of them, all is right. The user sees no more than the judge.",
     )
-    EQUAL_POINTERS = (
-        "two acts have made the same pointer",
-        "The one that has arrived may be the one that follows no file.",
-    )
-    EQUAL_DIRECTORY = (
-        "an equal directory was made anew, which beats the deletion and shows no arrival",
-        "The peer rightly keeps its directory.",
-    )
-    NAME_CHANGED_AGAIN = ("one of the names has changed again", "The old name may have gone by the later change.")
     MUTATED = ("a mutation has added other operations", "These may end in what only an administrator can decide.")

@@ -189,7 +189,7 @@ class _TrueWords(judges.TrueWords):
 
     def _doubt(self, other: Host, act: Act | None) -> Exemption | None:
         return (
-            Exemption.UNREPORTED if act is not None and self._history.is_unreported(act) else super()._doubt(other, act)
+            Exemption.UNWATCHED if act is not None and self._history.is_unreported(act) else super()._doubt(other, act)
         )
 
     def _is_ignored(self, act: Act, *hosts: Host) -> bool:
@@ -237,7 +237,7 @@ class IgnoringWorld(World):
 
     def needing_full_scan(self) -> dict[Host, Exemption]:
         unreported = filter(self.rules.is_unreported, self.record.acts)
-        return super().needing_full_scan() | {self.hosts[act.host]: Exemption.UNREPORTED for act in unreported}
+        return super().needing_full_scan() | {self.hosts[act.host]: Exemption.UNWATCHED for act in unreported}
 
     def difference(self, ignored: Container[str] = ()) -> Exemption | None:
         views = {host: self._comparable(host) for host in self.hosts}
@@ -269,7 +269,7 @@ class IgnoringWorld(World):
         if (is_wanted or reason.startswith("another host has replaced it")) and "not synced" in reason:
             for below, state in list(view.items()):
                 if path in (below, *ancestors(below)) and rules.hides(below, state):
-                    self.excuse_difference(Exemption.IGNORED_IN_THE_WAY)
+                    self.excuse_difference(Exemption.IN_THE_WAY)
                     act_at_once(host, Operation("remove", path=below))
 
 

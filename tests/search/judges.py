@@ -258,7 +258,7 @@ class Outcome(Judge):
                 rivals = (one for act in acts for one in self.record.by_path[path] if one.is_concurrent(act))
                 doubts += (self.by_0_2_0(one.time, one.host) for one in rivals if one.after is None)
             if all(replacers) and any(self._may_be_mistaken(act, twin) for act, twin in permutations(acts, 2)):
-                doubts.append(Exemption.EQUAL_WRITES)
+                doubts.append(Exemption.AMBIGUOUS)
             if any(map(self.record.may_return, acts)):
                 doubts.append(Exemption.SET_BACK)
             if self._was_changed_while_kept(path, state):
@@ -431,7 +431,7 @@ class Order(Judge):
         may_return = any(act.host == host.number and act in self.record.void for act in acts)
         may_return |= self.record.disks[host.number].view[pointer.path] != pointer.after
         if any((may_return or not pointer.follows(twin)) and file not in self._older.get(twin, ()) for twin in twins):
-            return Exemption.EQUAL_POINTERS
+            return Exemption.AMBIGUOUS
         if pointer in self.world.unwatched and pointer.after.kind != "link" and self._may_lag(file):
             return Exemption.UNWATCHED
         if self.record.is_older(file) and self._mass_deleted(file.host, file.time):
@@ -447,13 +447,13 @@ class Order(Judge):
         if excuse := self.world.names.excuse(file):
             return excuse
         if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
-            return Exemption.NOT_CREATED
+            return Exemption.FAILING_FILE
         relays = [one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit]
         rivals = {act.host for act in acts if act.is_concurrent(pointer)} - {host.number, pointer.host}
         if self.by_0_2_0(pointer.time, *rivals.intersection(one.number for one in relays)):
             return Exemption.OF_0_2_0  # it relays a peer's pointer in place of its own queued one
         if any(one is not host and self.record.is_behind(one.number, file) for one in relays):
-            return Exemption.RELAYED  # it was judged there
+            return Exemption.FAILING_FILE  # it was judged there
         own = (act for act in self.record.acts if act.host == host.number and act.time >= self.world.began)
         replaced = (act.before for act in own if not same_content(act.before, act.after))
         if self.by_0_2_0(file.time, host.number) and any(same_content(old, file.after) for old in replaced):
@@ -512,7 +512,7 @@ class TrueWords(Judge):
         standing = self.record.disks[other.number].view.get(act.path)
         twins = (one for one in self.record.by_path[act.path] if one.is_concurrent(act) and one.after == standing)
         if act.after is None and standing is not None and standing.kind == "dir" and any(twins):
-            return Exemption.EQUAL_DIRECTORY
+            return Exemption.AMBIGUOUS
         inside = (one for one in self.record.acts if one.host == other.number and act.path in ancestors(one.path))
         if act.after is not None and act.after.kind == "dir" and any(map(act.is_concurrent, inside)):
             # 0.2.0 confirms a batch although it has left out a directory that was changed meanwhile.
@@ -773,7 +773,7 @@ class Progress(Judge):
         views = {self.world.is_online.get((one, host.name)) for one in (self.world.hosts[act.host], other)}
         is_young = act.time > self.world.now - self._VIEW_TIMEOUT
         if is_young and len(views) > 1 and self.world.troubled(host, self.world.now, "deaf"):
-            return Exemption.VIEW_TIMEOUT
+            return Exemption.TIMEOUT
         return None
 
     def _awaits_index(self, host: Host, act: Act, other: Host) -> Exemption | None:
@@ -783,7 +783,7 @@ class Progress(Judge):
         is_young = act.time > self.world.now - self._INDEX_TIMEOUT
         stalls = (one for one in self.world.troubles if one.host is host and one.kind == "stall")
         if is_young and any(one.time < stall.start for stall in stalls for one in unsent):
-            return Exemption.INDEX_TIMEOUT
+            return Exemption.TIMEOUT
         return None
 
     def _doubt(self, act: Act, other: Host) -> Exemption | None:
@@ -834,7 +834,7 @@ class Together(Judge):
                 lacking = (one for one in self.world.hosts if self.record.is_behind(one.number, act))
                 relaying = (one for one in lacking if self.record.disks[one.number].arrived & directory.bit)
                 if any(self.world.troubled(one, act.time, "full") for one in (host, *relaying)):
-                    doubt = Exemption.DISK_FULL
+                    doubt = Exemption.FAILING_FILE
                 if self._changed_while_missed(host, directory):
                     doubt = Exemption.MISSED_RENAME
                 if directory in self.world.unwatched and self.is_in_bulk(directory):

@@ -146,7 +146,7 @@ class PartialWorld(World):
         if reason.endswith("files that are not synced"):
             for below in filter(host.excludes, list(self.record.disks[host.number].view)):
                 if path in ancestors(below):
-                    self.excuse_difference(Exemption.EXCLUDED_IN_THE_WAY)
+                    self.excuse_difference(Exemption.IN_THE_WAY)
                     act_at_once(host, Operation("remove", path=below))
 
 

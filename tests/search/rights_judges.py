@@ -530,7 +530,7 @@ class Disclosure(Judge):
         if self._follows_forgotten_closing(host, path, gained):
             return Exemption.NO_HISTORY
         if path in host.open_paths() and state not in self._heads_at(path):
-            return Exemption.OPEN_AT_OPENING
+            return Exemption.OPEN_FILE
         if self._is_handed_over(host, path, gained):
             return Exemption.HANDED_OVER
         return None

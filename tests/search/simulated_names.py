@@ -90,7 +90,7 @@ class SimulatedNames:
         acts = (other for path in (act.path, *ancestors(act.path)) for other in self._world.record.by_path[path])
         numbers = {number for other in acts if other.after for number in (other.after.uid, other.after.gid) if number}
         has_failed = any(self._failed_until.get(number, 0) > act.time - HEALING for number in numbers)
-        return Exemption.NO_ACCOUNT if has_failed else None
+        return Exemption.FAILING_FILE if has_failed else None
 
     def _start(self, question: Question) -> Future[Answer]:
         world, future = self._world, Future[Answer]()
@@ -156,5 +156,5 @@ class Moves(Judge):
         others = (*removals, *(act for act in self.record.by_path[new.path] if not act.is_of_rights))
         above = (act for path in ancestors(new.path) for act in self.record.by_path[path] if act.after is None)
         if any(not new.follows(act) and act.time != new.time for act in (*others, *above)):
-            return Exemption.NAME_CHANGED_AGAIN
+            return Exemption.AMBIGUOUS
         return self.record.void.get(new)
