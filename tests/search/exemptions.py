@@ -87,14 +87,6 @@ class Exemption(Enum):
         "a host that hangs, or hears nothing, has not timed out yet",
         "The wait ends by itself: within 25 s for an index write, and 40 s for a host that only sends.",
     )
-    LOST_LIST = (
-        "content that was pushed behind a lost lock or updtree is sent again",
-        "A lost frame costs one repeat for each receiver.",
-    )
-    PUSHED_EARLY = (
-        "content that was pushed with a rename is sent again to a host that was catching up",
-        "It costs 1 MiB at most.",
-    )
     SPACE_TAKEN = ("the space was taken after its reservation", "Another program has filled the disk, not the agent.")
 
     # Rights.

@@ -904,7 +904,8 @@ class Together(Judge):
 class Wire(Judge):
     """No frame shows a file's bytes. While no host is in trouble, a file is sent once, however many hosts receive it.
 
-    Parity and repairs add to that where frames are lost or reordered.
+    Parity and repairs add to that where frames are lost or reordered. Content that was pushed is sent once more to each
+    receiver that has lost its list (docs/protocol.md), and up to 1 MiB to one that was catching up (docs/limits.md).
     """
 
     name = "wire"
@@ -952,14 +953,12 @@ class Wire(Judge):
         factor = 2 if self.world.scenario.loss or self.world.scenario.jitter_us else 1.4
         pairs = ((host.number, act) for host in self.world.hosts for act in writes if act.host != host.number)
         refused = sum(act.after.size for host, act in pairs if act.after is not None and self.holds_rights(host, act))
+        unlisted = min(self._unlisted, size) * (len(self.world.hosts) - 1)
+        early = sum(act.after.size for act in writes if act.after is not None and self._may_be_deferred(act))
         excess = self._sent - factor * size - 50_000
         doubt = Exemption.HELD if excess <= self._REPEATS * refused else None
-        doubt = doubt or (
-            Exemption.LOST_LIST if excess <= min(self._unlisted, size) * (len(self.world.hosts) - 1) else None
-        )
-        early = (act.after.size for act in writes if act.after is not None and self._may_be_deferred(act))
-        doubt = doubt or (Exemption.PUSHED_EARLY if excess <= min(sum(early), self._MAX_PUSHED) else None)
-        # These allowances have a limit. Beyond it the case fails, so it is judged unless it needs one.
+        excess -= max(unlisted, min(early, self._MAX_PUSHED))
+        # The allowance for a hold has a limit. Beyond it the case fails, so it is judged unless it needs that.
         self.check(excess <= 0, f"{self._sent} bytes were sent for {size}", doubt if excess > 0 else None)
 
     def _may_be_deferred(self, act: Act) -> bool:
