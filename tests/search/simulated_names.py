@@ -86,7 +86,7 @@ class SimulatedNames:
             await trio.sleep(op.ms / 1000)
 
     def excuse(self, act: Act) -> Exemption | None:
-        """The exemption for an act that needs an account whose look-up has failed or hung, or lies below such a path."""
+        """The exemption for an act if a look-up has failed or hung that its path needs, or a directory above it."""
         acts = (other for path in (act.path, *ancestors(act.path)) for other in self._world.record.by_path[path])
         numbers = {number for other in acts if other.after for number in (other.after.uid, other.after.gid) if number}
         has_failed = any(self._failed_until.get(number, 0) > act.time - HEALING for number in numbers)
