@@ -79,14 +79,18 @@ def is_merge(state: State, sources: Sequence[State]) -> bool:
 
 def always_admitted(sources: Sequence[State]) -> set[int]:
     """The users whom each combination of these owners, groups and permissions admits."""
-    owners = {(one.uid, other.gid) for one in sources for other in sources}
-    return set(_JUDGED).intersection(*(admitted(one._replace(uid=u, gid=g)) for one in set(sources) for u, g in owners))
+    return set(_JUDGED).intersection(*map(admitted, _combinations(sources)))
 
 
 def ever_admitted(sources: Sequence[State]) -> set[int]:
     """The users whom some combination of these owners, groups and permissions admits."""
-    owners = {(first.uid, second.gid) for first in sources for second in sources}
-    return set().union(*(admitted(state._replace(uid=uid, gid=gid)) for state in set(sources) for uid, gid in owners))
+    return set().union(*map(admitted, _combinations(sources)))
+
+
+def _combinations(sources: Sequence[State]) -> list[State]:
+    distinct = {(state.kind, state.rights): state for state in sources}.values()
+    uids, gids = {state.uid for state in distinct}, {state.gid for state in distinct}
+    return [state._replace(uid=uid, gid=gid) for state in distinct for uid in uids for gid in gids]
 
 
 def is_withheld(before: State, after: State, directory: State) -> bool:
