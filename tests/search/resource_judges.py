@@ -101,8 +101,14 @@ class Space(Judge):
             since = host.tight_since or 0
             earlier = (act for act in self.record.acts if act.time < since and act.after and act.host != host.number)
             is_admitted = any(not self.world.had_before(host, act, since) for act in earlier if act.after.size >= SMALL)
-            doubt = Exemption.OF_0_2_0 if host.runs_0_2_0 else Exemption.SPACE_TAKEN if is_admitted else None
+            doubt = Exemption.SPACE_TAKEN if is_admitted else None
+            if host.runs_0_2_0 and self._awaits_large_file(host):  # it reserves no space
+                doubt = Exemption.OF_0_2_0
             self.check(holds, f"{host.name} has filled its disk", doubt)
+
+    def _awaits_large_file(self, host: Host) -> bool:
+        large = (act for act in self.record.acts if act.after and act.after.size >= SMALL and act.host != host.number)
+        return any(not self.world.had_before(host, act, host.tight_since or 0) for act in large)
 
     def _has_written(self, host: Host) -> bool:
         """Whether a user has taken space, on which the agent may have counted."""
