@@ -415,14 +415,19 @@ class Order(Judge):
                 doubt = None if was_here else self._doubt(host, pointer, file)
                 yield holds, f"{host.name} has {pointer} before {file}", doubt
 
-    def _may_lag(self, file: Act) -> bool:
+    def _may_lag(self, file: Act, pointer: Act) -> bool:
         """Whether an ordinary write may overtake a file. Small ones go in the order of their scans, unless missed.
 
-        One that was renamed waits for older transfers.
+        One that was renamed waits for older transfers. A small change is missed whole, or not at all.
         """
-        if file.after.size >= SMALL or not self.world.is_calm(file.time, self.world.now):
+        world = self.world
+        if file.after.size >= SMALL or (
+            self.is_in_bulk(file) and (file.moved or not world.is_calm(file.time, world.now))
+        ):
             return True
-        return file.moved and self.is_in_bulk(file)
+        is_same_change = file.host == pointer.host and pointer.time - file.time < MS
+        is_same_change &= not file.moved or file in world.unwatched
+        return not is_same_change and not world.is_calm(file.time, world.now)
 
     def _doubt(self, host: Host, pointer: Act, file: Act) -> Exemption | None:
         acts = self.record.by_path[pointer.path]
@@ -432,7 +437,7 @@ class Order(Judge):
         may_return |= self.record.disks[host.number].view[pointer.path] != pointer.after
         if any((may_return or not pointer.follows(twin)) and file not in self._older.get(twin, ()) for twin in twins):
             return Exemption.AMBIGUOUS
-        if pointer in self.world.unwatched and pointer.after.kind != "link" and self._may_lag(file):
+        if pointer in self.world.unwatched and pointer.after.kind != "link" and self._may_lag(file, pointer):
             return Exemption.UNWATCHED
         if self.record.is_older(file) and self._mass_deleted(file.host, file.time):
             return Exemption.HELD
@@ -444,9 +449,9 @@ class Order(Judge):
         was_open = host.last_open.get(file.path, 0) > max(file.time, self.world.now - 2 * SECOND)
         if was_open or file.path in host.open_paths():
             return Exemption.OPEN_FILE
-        if excuse := self.world.names.excuse(file):
-            return excuse
-        if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
+        is_full = self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full")
+        is_new_target = target == file.path and len(self.record.by_path[file.path]) == 1
+        if (is_full or self.world.names.excuse(file)) and not is_new_target:
             return Exemption.FAILING_FILE
         relays = [one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit]
         rivals = {act.host for act in acts if act.is_concurrent(pointer)} - {host.number, pointer.host}
