@@ -629,6 +629,9 @@ class Holds(Judge):
         self.check(len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", doubt or by_0_2_0)
         resolved = {act.path for act in own if act.after is None and is_stashed(act.path)}
         missing = len({act.path for act in deletions} | copies) + len(resolved)
+        faults = {op.do for op in self.world.scenario.operations if op.host == host.number}
+        if "rollback_tree" in faults and faults.isdisjoint(("clone", "reinstall", "rollback")) and not by_0_2_0:
+            doubt = None  # it has its index, and the record has what went with the tree
         self.check(held.gone <= min(missing, held.of), f"{told}, but users have deleted {missing}", doubt)
         if self.world.now - max(act.time for act in self.record.acts) > 5 * SECOND:
             others = [other.view for other in self.record.disks if other is not disk]
