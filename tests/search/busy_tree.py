@@ -57,9 +57,8 @@ class BusyTree(Judge):
             self.check(not (dangles and is_behind), f"{host.name} has {gone} before the link", self.doubt())
 
     def doubt(self) -> Exemption | None:
-        """Other operations may end in what only an administrator can decide."""
-        is_pure = all(op.do in (BUSY_LOGS, "deploy", "remove", *_FAULTS) for op in self.world.scenario.operations)
-        return None if is_pure else Exemption.MUTATED
+        """A mutation may add operations that end in a hold, which nobody decides during the writes."""
+        return Exemption.HELD if self.world.held_since else None
 
     def lacking(self) -> list[str]:
         """The paths besides the logs that not all hosts have alike."""

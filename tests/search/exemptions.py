@@ -118,4 +118,3 @@ class Exemption(Enum):
         "two acts have the same result, and the disk doesn't show which has arrived",
         "By one of them, all is right. The user sees no more than the judge.",
     )
-    MUTATED = ("a mutation has added other operations", "These may end in what only an administrator can decide.")
