@@ -65,7 +65,7 @@ class Exemption(Enum):
         "The status names the hold, and a decision ends it.",
     )
 
-    # Order, promptness and traffic beside a fault.
+    # Order and promptness beside a fault.
     UNWATCHED = (
         "the kernel reports no event: of a rename that no watch sees, or a write through an ignored hard link",
         "Only a scan finds such a change, later and without its order.",
@@ -103,7 +103,7 @@ class Exemption(Enum):
         "It keeps a concurrent write, and shows that to no further user.",
     )
 
-    # What needs a person, or a full scan.
+    # What needs a person.
     PRIVATE_DIRECTORY = (
         "a private directory is replaced beside a write in it, and a local user may have done so",
         "Otherwise root would hand one user's files to another; the status names the directory.",

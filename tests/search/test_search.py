@@ -246,6 +246,10 @@ def test_each_exemption_is_used_and_listed(capsys):
     assert capsys.readouterr().out.endswith(f"{len(Exemption)} exemptions\n")
 
 
+def test_exemptions_are_few():
+    assert len(Exemption) <= 25
+
+
 def test_a_scenario_without_operations_can_be_mutated():
     assert mutate(Scenario(1), 2).operations
 
