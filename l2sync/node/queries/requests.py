@@ -321,9 +321,9 @@ class Requests(Component):
         flags = next((state.state for other, state in self.ctx.comparable(shared) if other.id == peer), 0)
         if flags & TreeFlag.SENDS:
             return "takes no changes of other hosts (direction = send)"
-        if refused := self.outgoing_batches.refused_paths.of(shared, peer):
-            path, reason = min(refused.items())
-            which = named_path(path) + (f" and {len(refused) - 1} more" if len(refused) > 1 else "")
+        if refused := self.outgoing_batches.refused_paths.first(shared, peer):
+            path, reason, count = refused
+            which = named_path(path) + (f" and {count - 1} more" if count > 1 else "")
             return f"does not take {which}: {reason}"
         if shared.sends_only:
             return "has changes that are not taken here (direction = send)"

@@ -220,10 +220,11 @@ class StatusBuilder:
     def _refused(self, shared: SharedTree) -> Iterable[RefusalInfo]:
         """What peers refuse. A peer with the same tree has got it since."""
         for peer, state in self.ctx.comparable(shared):
-            paths = self.outgoing_batches.refused_paths.of(shared, peer.id) if state.digest != shared.digest else {}
-            if paths:
-                path, reason = min(paths.items())
-                yield RefusalInfo(peer.name, display_path(path), reason, len(paths))
+            if state.digest != shared.digest and (
+                refused := self.outgoing_batches.refused_paths.first(shared, peer.id)
+            ):
+                path, reason, count = refused
+                yield RefusalInfo(peer.name, display_path(path), reason, count)
 
     def _held(self, shared: SharedTree) -> Iterable[HeldInfo]:
         """What is held of a tree, here and on other nodes."""

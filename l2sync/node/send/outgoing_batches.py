@@ -28,7 +28,6 @@ from l2sync.node.base.context import Context
 from l2sync.node.base.frame_output import SendData
 from l2sync.node.receive.incoming_batch import FEW_ENTRIES, IncomingBatch
 from l2sync.node.safety.rollback import note_reply, reissue, require_confirmer
-from l2sync.node.tree.pending_set import Reason
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import BatchSender, chunk_table
@@ -38,7 +37,7 @@ from .batch_composer import BatchComposer, NextBatch
 from .batch_pacing import BatchPacing
 from .batch_packing import pieces, pushable
 from .outgoing_batch import Lane, OfferState, OutgoingBatch, Pass, Progress
-from .refused_paths import RefusedPaths
+from .refused_paths import RefusedPaths, is_fault
 from .withdrawal import announce_withdrawal, hold_pointers, receivers_can_do_without, withdraw_unreadable
 
 _BURST = 1600 << 10
@@ -213,11 +212,7 @@ class OutgoingBatches(Component):
             entries = (entry for entry in batch.entries if entry.path not in batch.withdrawn)
             log.committed(self.ctx.cluster.peers[peer].session, entries)
         for path, reason in message.failed:
-            if reason in (
-                Reason.CATCH_UP.value,
-                Reason.DIRECTORY.value,
-                known.get(TreePath(path)),
-            ):  # those are no faults
+            if not is_fault(reason) or reason == known.get(TreePath(path)):
                 continue
             self.ctx.notify(
                 "peer_failed",

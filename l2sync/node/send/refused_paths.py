@@ -7,12 +7,19 @@ from typing import NamedTuple
 
 from l2sync.frames import Done, Stage
 from l2sync.modtree import TreePath, VersionVector
+from l2sync.node.tree.pending_set import Reason
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .outgoing_batch import OutgoingBatch
 
 _MOST_REFUSED = 1000
 """Limit of the paths that are kept of one peer."""
+_WAITS = "it has arrived there, and waits for other changes"
+
+
+def is_fault(reason: str) -> bool:
+    """Whether a peer's reason is a fault. For any other wait, peers give one of two texts that all releases know."""
+    return reason not in (Reason.CATCH_UP.value, Reason.DIRECTORY.value)
 
 
 class _Refusal(NamedTuple):
@@ -56,6 +63,13 @@ class RefusedPaths:
         """The paths of a tree that a peer could not put in place, with its reasons. There may be more than these."""
         known = self._by_peer.get(peer, {}).items()
         return {path: refusal.reason for (tree, path), refusal in known if tree == shared.name}
+
+    def first(self, shared: SharedTree, peer: int) -> tuple[TreePath, str, int] | None:
+        """The path of `of` to show to users, its reason, and the number of all. A fault goes before a mere wait."""
+        if not (refused := self.of(shared, peer)):
+            return None
+        path = min(refused, key=lambda path: (not is_fault(refused[path]), path))
+        return path, refused[path] if is_fault(refused[path]) else _WAITS, len(refused)
 
     def is_current(self, shared: SharedTree, peer: int, path: TreePath) -> bool:
         """Whether a peer has refused the version that the path has now."""
