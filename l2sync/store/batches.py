@@ -155,11 +155,12 @@ class Batches:
         last: bool,
         special: bool,
         unmapped: Sequence[Refusal],
+        is_planned: bool,
     ) -> CommitResult:
         """Put the targets in place on disk, and record them in the index. The ``last`` commit of a batch ends it.
 
         ``special``: whether FIFOs and device nodes are kept in sync as well. ``unmapped``: further targets, whose
-        owners are unknown here.
+        owners are unknown here. ``is_planned``: as in `Applier`.
         """
         beneath, targets = swapper.beneath, PackedTargets.of(targets)
         if (staged := self._of(key, beneath)) is not None:
@@ -184,7 +185,9 @@ class Batches:
             with self._versions.keeping(beneath, _without(targets, refused)) as keeping:
                 rules, note, scans, own = self._ignore, self._guard.note, self._scans, self.arrivals
                 index, freeing, confined = self._index, self.freeing, self.confinements
-                applier = Applier(swapper, index, rules, special, batch, note, own, keeping, freeing, scans, confined)
+                applier = Applier(
+                    swapper, index, rules, special, batch, note, own, keeping, freeing, scans, confined, is_planned
+                )
                 applier.note_refused([*unmapped, *refusals(entries, refused)])
                 result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
             self.former += applier.known.items()

@@ -557,6 +557,9 @@ class TreeStore:
 
     def commit(self, key: BatchKey, targets: Iterable[Target], last: bool = True) -> CommitResult:
         """Put the targets in place on disk, and record them in the index. The ``last`` commit of a batch ends it."""
+        return self._commit(key, targets, last, is_planned=False)
+
+    def _commit(self, key: BatchKey, targets: Iterable[Target], last: bool, is_planned: bool) -> CommitResult:
         self.freeing.finish()
         targets = PackedTargets.of(targets)
         known = (one.expected for one in targets.exceptions if one.expected is not None)
@@ -567,7 +570,7 @@ class TreeStore:
             self._flag_closed_files(beneath)
             local, refused = self.index.owners.targets(rebased(targets, self.index), self.index.entry)
             unmapped = refusals(map(self.index.owners.local, targets.entries() if refused else ()), refused)
-            result = self._batches.commit(swapper, key, local, last, self.options.devices, unmapped)
+            result = self._batches.commit(swapper, key, local, last, self.options.devices, unmapped, is_planned)
             flag_suspects(beneath, self.index, self._scans.seen, set(result.changed))
             applied = self.index.owners.all_portable(result.applied)
             result.applied = applied if targets.files else list(applied)
@@ -627,14 +630,14 @@ def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
 
 
 def run_commit(
-    store: TreeStore, key: BatchKey, targets: Iterable[Target], last: bool
+    store: TreeStore, key: BatchKey, targets: Iterable[Target], last: bool, is_planned: bool = False
 ) -> tuple[CommitResult, tuple[TreePath, ...]]:
     """As `TreeStore.commit`, but an ignored file counts as changed, and a deleted directory lingers for such files.
 
-    The second result has those directories.
+    The second result has those directories. ``is_planned``: as in `Applier`.
     """
     targets, ignored = without_ignored(rules := store.ignore_rules.in_force(), targets)
-    result = store.commit(key, targets, last)
+    result = store._commit(key, targets, last, True) if is_planned else store.commit(key, targets, last)  # noqa: SLF001
     result.changed += ignored
     store._scans.note_commit(PackedEntries.of(result.applied), blocked_directories(targets, result))  # noqa: SLF001
     if store.ignore_rules.has_nested_files:

@@ -456,7 +456,9 @@ class SimDisk:
 
 
 def _depends_on(target: Target, other: Target) -> bool:
-    """Whether a target is below a closing, or opens a directory above a removal, as the store checks in a commit."""
+    """Whether the store skips a target after another one has failed in the same commit."""
+    if target.entry.is_pointer and target.entry.kind in (Kind.LINK, Kind.TOMBSTONE):
+        return True
     if covers(other.entry.path, target.entry.path):
         return other.entry.kind is Kind.DIR and opens(other.entry, other.expected) and not target.entry.deleted
     return covers(target.entry.path, other.entry.path) and other.entry.deleted and opens(target.expected, target.entry)

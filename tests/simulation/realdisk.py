@@ -89,8 +89,8 @@ class RealDisk:
             case api.Store(_, key, chunks):
                 store.store(key, chunks)
                 return api.Stored(_NAME, key, sum(len(data) for _, data in chunks))
-            case api.Commit(_, key, targets, last):
-                done, leftovers = run_commit(store, key, targets, last)
+            case api.Commit(_, key, targets, last, _, is_planned):
+                done, leftovers = run_commit(store, key, targets, last, is_planned)
                 applied, changed = tuple(done.applied), tuple(done.changed)
                 return api.Committed(_NAME, key, applied, changed, dict(done.failed), leftovers, outcomes_of(done))
             case api.Explain(_, token, path):

@@ -4,8 +4,8 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.node.api import FlushRequest
-from l2sync.node.receive import retries
-from tests.rig.world import SECOND
+from l2sync.node.receive import next_commit, retries
+from tests.rig.world import MS, SECOND
 
 from .test_world import contents, settled, started
 
@@ -70,6 +70,80 @@ def test_a_flush_says_why_a_link_waits():
     world.submit(a, FlushRequest(1))
     assert not world.run(2 * SECOND, lambda: 1 in a.answers)
     assert f"its target lacks d/new: {DENIED}" in "; ".join(a.node.lacking("www"))
+
+
+def deployed():
+    """The second host can't make the directory of the next release."""
+    world = started(2)
+    a, b = world.hosts
+    world.write(a, b"v1/index", b"1")
+    world.symlink(a, b"current", b"v1")
+    settled(world)
+    b.disk.cannot_apply[TreePath(b"v2")] = DENIED
+    return world, a, b
+
+
+@pytest.mark.parametrize("pause", [0, SECOND])
+def test_the_live_release_stays_through_all_retries_of_the_next(pause):
+    world, a, b = deployed()
+    world.write(a, b"v2/index", b"2")
+    world.run(pause)
+    world.symlink(a, b"current", b"v2")
+    world.run(pause)
+    world.delete(a, b"v1")
+
+    def is_broken():
+        return b.disk.files[b"current"].target + b"/index" not in b.disk.files
+
+    assert not world.run(60 * SECOND, is_broken)
+    assert failing(world, b)["v1"] == f"its deletion waits for the link current, which still leads to it: {DENIED}"
+    b.disk.cannot_apply.clear()
+    assert not world.run(90 * SECOND, is_broken)
+    assert contents(b) == contents(a) and not pending(b)
+
+
+def test_other_changes_do_not_plan_what_waits_for_a_fault(monkeypatch):
+    world, a, b = deployed()
+    world.touch(a, *(a.disk.write(b"%s/%d" % (top, number), b"", 5) for number in range(100) for top in (b"v1", b"v2")))
+    world.run(2 * SECOND)
+    planned, plan = [], next_commit.plan_commit
+
+    def counting(tree, pending, candidates, facts):
+        planned.extend(record.path for record in candidates)
+        return plan(tree, pending, candidates, facts)
+
+    monkeypatch.setattr(next_commit, "plan_commit", counting)
+    for number in range(5):
+        world.symlink(a, b"link%d" % number, b"v1")
+        world.run(50 * MS)
+    assert len(pending(b)) == 101 and planned == [b"link%d" % number for number in range(5)]
+
+
+def test_faults_do_not_count_toward_the_limit(monkeypatch):
+    monkeypatch.setattr(retries, "MAX_PENDING", 2)
+    world, a, b = deployed()
+    world.touch(a, *(a.disk.write(b"v2/%d" % number, b"", 5) for number in range(5)))
+    world.run(2 * SECOND)
+    b.disk.write(b"v1/index", b"not scanned yet", world.now)
+    world.write(a, b"v1/index", b"new")
+    assert world.run(SECOND, lambda: any(record.wait for record in pending(b).at(b"v1/index")))
+
+
+@pytest.mark.deep
+def test_a_failed_version_that_no_host_has_holds_up_no_link_for_ever():
+    world = started(3)
+    a, b, c = world.hosts
+    world.write(a, b"v2/index", b"2")
+    settled(world)
+    for host in (b, c):
+        host.disk.cannot_apply[TreePath(b"v2/lost")] = DENIED
+    world.write(a, b"v2/lost", b"only here")
+    world.run(2 * SECOND)
+    world.symlink(c, b"current", b"v2")
+    world.run(2 * SECOND)
+    world.kill(a)
+    assert not world.run(60 * SECOND, lambda: b"current" in b.disk.files)
+    assert world.run(1000 * SECOND, lambda: b"current" in b.disk.files) and not failing(world, b)
 
 
 def test_a_newer_version_takes_a_pending_one_out():

@@ -293,7 +293,7 @@ class TreeExecutor:
             arrivals.unconfirmed = unconfirmed  # the next commit may begin before this one is reported
             with self.store.checked_once():
                 staged.extend(step.work() for step in staging)
-                result, leftovers = run_commit(self.store, effect.key, effect.targets, effect.last)
+                result, leftovers = run_commit(self.store, effect.key, effect.targets, effect.last, effect.is_planned)
             applied, changed = PackedEntries.of(result.applied), tuple(result.changed)
             return api.Committed(
                 self.name, effect.key, applied, changed, dict(result.failed), leftovers, outcomes_of(result)

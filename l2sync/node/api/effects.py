@@ -98,6 +98,8 @@ class Commit:
     last: bool = True
     urgency: Urgency = Urgency.AT_ONCE
     """How soon the node needs the answer."""
+    is_planned: bool = False
+    """Whether the targets are pending entries. The disk may then skip those that might depend on a failure."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from itertools import count
 from l2sync.base.commit_outcome import Outcome
 from l2sync.base.deadlines import earliest
 from l2sync.base.display_path import display_path
+from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Wake
 from l2sync.frames import Done, Kind, Stage
 from l2sync.modtree import TreePath, directories_above
@@ -30,11 +31,12 @@ from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .next_commit import NextCommit, plan_batch, plan_pending
 from .receive_budget import ReceiveBudget
-from .retries import drop_lost, note_outcomes, request, request_due
+from .retries import drop_abandoned, drop_lost, note_outcomes, request, request_due
 from .staging_requests import StagingRequests
 
 _MAX_REPORTED = 50
 """Limit of the unapplied paths in a reply to the origin."""
+_SWEEP_INTERVAL = 60 * SECOND
 _REST_PER_RECORD = 50_000
 """After a plan that found nothing ready, the next waits so long (ns) for each pending entry, to bound the CPU time."""
 
@@ -71,6 +73,7 @@ class BatchCommits:
         self._receive_budget = receive_budget
         self._numbers = count(1)
         self._last_plans = PerTree(lambda _: _LastPlan())
+        self._next_sweep = 0
         self._paused: set[str] = set()
         """Trees that were paused when their next commit was due."""
         self._unreported: dict[BatchKey, IncomingBatch] = {}
@@ -118,10 +121,14 @@ class BatchCommits:
 
     def handle_timer(self, now: int) -> None:
         """End the back-offs that are over, and drop what waits for a peer that is gone."""
+        if is_sweep := now >= self._next_sweep:
+            self._next_sweep = now + _SWEEP_INTERVAL
         for shared in self.ctx.trees.values():
             if shared.pending and shared.paused is None:
                 request_due(self.ctx, shared, now)
                 drop_lost(self.ctx, shared, now)
+                if is_sweep:
+                    drop_abandoned(shared, now)
 
     def next_deadline(self) -> int | None:
         """When a pending entry may become ready by the passing of time alone (ns)."""
@@ -204,7 +211,7 @@ class BatchCommits:
         targets = commit.stages.next()
         last = not commit.stages.waiting
         wake = Wake.COMMITTED if last and batch.is_small else Wake.RESULT
-        self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency))
+        self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency, is_planned=True))
 
     def committed(self, event: Committed, now: int) -> None:
         """The disk has committed a stage: adopt its entries, scan again what a user changed, and go on."""

@@ -53,7 +53,7 @@ class NextCommit:
 
 def plan_pending(ctx: Context, shared: SharedTree, checks: OpeningChecks) -> NextCommit | None:
     """The commit of the pending entries that have become ready; None if none has."""
-    candidates = candidates_of(ctx, shared)
+    candidates = candidates_of(ctx, shared, with_faults=True)
     facts = gather_facts(ctx, shared, checks, candidates, {record.source for record in candidates}, None)
     plan = plan_commit(shared.tree, shared.pending, candidates, facts)
     make_wait(ctx, shared, plan.waits)
@@ -129,7 +129,7 @@ def _plan(
         is_ordered = any(record.entry.is_pointer or record.entry.deleted for record in candidates)
         if is_ordered or True in packed.entries.deleted or checks.of(shared):
             others = set(unstaged)
-            candidates += (record for record in candidates_of(ctx, shared) if record not in others)
+            candidates += (record for record in candidates_of(ctx, shared, with_faults=False) if record not in others)
     sources = {packed.source, *(record.source for record in candidates)}
     facts = gather_facts(ctx, shared, checks, candidates, sources, set(staged))
     return plan_commit(shared.tree, shared.pending, candidates, facts)

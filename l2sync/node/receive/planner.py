@@ -91,7 +91,8 @@ class Plan:
         source, facts = packed.source, self.facts
         if source in facts.incomplete and (source.session in facts.catching_up or any(map(self.stands, deleted))):
             return False
-        return not any(wait.is_brief and record.entry.is_pointer for record, wait in self.waiting())
+        pointers = ((record.entry, wait) for record, wait in self.waiting() if record.entry.is_pointer)
+        return not any(wait.is_brief or pointer.kind is Kind.LINK for pointer, wait in pointers)
 
 
 _Findings: TypeAlias = Iterator[tuple[Record, Wait]]
@@ -247,7 +248,7 @@ def _new_names(plan: Plan) -> dict[int | bytes, tuple[Record, Wait]]:
     """
     found = dict[int | bytes, tuple[Record, Wait]]()
     for record, wait in plan.waiting():
-        if record.entry.deleted or wait.reason is Reason.CONTENT or record in plan.facts.displacing:
+        if record.entry.deleted or record in plan.facts.displacing:
             continue
         keys: list[int | bytes] = [key for key in (likeness(record.entry), record.first_likeness) if key is not None]
         if (mine := plan.tree.get(record.path)) is not None and not mine.deleted and likeness(mine) in keys:
@@ -264,7 +265,7 @@ def _link_targets(plan: Plan, records: Collection[Record]) -> _Findings:
         return
     lacking = dict[bytes, tuple[Record, Wait]]()
     for record, wait in plan.waiting():
-        if not (record.entry.deleted or wait.reason is Reason.CONTENT or plan.stands(record.path)):
+        if not (record.entry.deleted or plan.stands(record.path)):
             for place in filter(None, (record.path, *ancestors(record.path))):
                 if place in lacking and lacking[place][0].since <= record.since:
                     break
@@ -274,6 +275,21 @@ def _link_targets(plan: Plan, records: Collection[Record]) -> _Findings:
         older = (pair for pair in found if pair[0].since <= link.source.arrival and pair[0].path != link.path)
         if (first := next(older, None)) is not None:
             yield link, first[1].passed_on(Reason.TARGET, first[0].path)
+
+
+def _old_targets(plan: Plan, records: Collection[Record]) -> _Findings:
+    """What a symbolic link leads to stays while the link's older change waits, as the live release of a site must."""
+    if not (deletions := [record for record in records if record.entry.deleted]):
+        return
+    links = dict[bytes, tuple[Record, Wait]]()
+    for record, wait in plan.waiting():
+        if record.entry.kind is Kind.LINK and (mine := plan.tree.get(record.path)) and mine.kind is Kind.LINK:
+            links.update(dict.fromkeys(filter(None, link_targets(mine.path, mine.target)), (record, wait)))
+    for deletion in deletions if links else ():
+        found = (links[path] for path in (deletion.path, *ancestors(deletion.path)) if path in links)
+        older = (pair for pair in found if pair[0].since <= deletion.source.arrival and pair[0].path != deletion.path)
+        if (link := next(older, None)) is not None:
+            yield deletion, link[1].passed_on(Reason.LINK, link[0].path)
 
 
 def _order(plan: Plan, records: Collection[Record]) -> _Findings:
@@ -303,6 +319,7 @@ RULES: tuple[_Rule, ...] = (
     _openings,
     _old_names,
     _link_targets,
+    _old_targets,
     _order,
 )
 """The conditions of an entry. Each only gets harder to meet as more records wait."""

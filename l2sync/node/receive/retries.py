@@ -8,9 +8,9 @@ from functools import cache
 from l2sync.base.backoff import Backoff
 from l2sync.base.commit_outcome import Outcome
 from l2sync.base.time_units import MS, SECOND
-from l2sync.modtree import TreePath
+from l2sync.modtree import Kind, TreePath
 from l2sync.node.base.context import Context
-from l2sync.node.tree.pending_set import FAULTS, RETRIED, Reason, Record, Wait
+from l2sync.node.tree.pending_set import FAULTS, RETRIED, PendingSet, Reason, Record, Wait
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .local_facts import incomplete_peer
@@ -21,24 +21,54 @@ _FIRST_RETRY = 100 * MS
 """The time for the scan of a path that a user has changed."""
 _BRIEF_ATTEMPTS = 2
 """A path that is found changed more often may never rest, so pointers no longer wait for it."""
+_LIFETIME = 900 * SECOND
+"""Peers repeat a missing version at least every five minutes. After this long, none has it: it was lost with a disk."""
 _STALE_PING = 2 * SECOND
 """A ping may be read this long after it has arrived."""
 
 
-def candidates_of(ctx: Context, shared: SharedTree) -> list[Record]:
-    """The waiting records that the planner may take. The others wait for their back-off, or to be sent again."""
+def candidates_of(ctx: Context, shared: SharedTree, with_faults: bool) -> list[Record]:
+    """The waiting records that the planner may take. The others wait for a fault or a back-off, or to be sent again.
+
+    ``with_faults``: whether faults are among them, once their back-off has ended.
+    """
+    pending = shared.pending
     is_incomplete = cache(lambda source: incomplete_peer(ctx, shared, source.session, source.batch) is not None)
 
-    def is_candidate(record: Record, wait: Wait) -> bool:
-        if wait.reason is Reason.HELD:
-            return not shared.found  # the end of a hold puts its changes there
-        if wait.reason not in RETRIED:
-            return wait.reason is not Reason.CATCH_UP or not is_incomplete(record.source)
-        if wait.reason is Reason.REFUSED or not wait.is_due(ctx.now):
+    def is_retried(record: Record, wait: Wait) -> bool:
+        if wait.reason is Reason.REFUSED or not wait.is_due(ctx.now) or (wait.reason in FAULTS and not with_faults):
             return False
         return wait.reason is Reason.CHANGED or record.has_content(shared.tree)
 
-    return [record for record, wait in shared.pending.waiting() if is_candidate(record, wait)]
+    @cache
+    def is_stuck(wait: Wait) -> bool:
+        """Whether a fault is retried without this dependent. Only a renamed directory needs its content with it."""
+        if (fault := _fault_behind(pending, wait)) is None:
+            return False
+        entry = fault[0].entry
+        return not (entry.kind is Kind.DIR and entry.is_pointer and is_retried(*fault))
+
+    def is_candidate(record: Record, wait: Wait) -> bool:
+        if wait.reason in RETRIED:
+            return is_retried(record, wait)
+        if wait.reason is Reason.HELD:
+            return not shared.found  # the end of a hold puts its changes there
+        return not (is_incomplete(record.source) if wait.reason is Reason.CATCH_UP else is_stuck(wait))
+
+    return [record for record, wait in pending.waiting() if is_candidate(record, wait)]
+
+
+def _fault_behind(pending: PendingSet, wait: Wait) -> tuple[Record, Wait] | None:
+    """The fault at the end of a wait's chain of blockers; None if there is none, or it was retried since."""
+    passed, failure = set[TreePath](), (wait.error, wait.retry_at)
+    while wait.error and (path := wait.blocker) is not None and path not in passed:
+        passed.add(path)
+        blockers = ((record, record.wait) for record in pending.at(path) if record.wait is not None)
+        if (blocker := next((pair for pair in blockers if (pair[1].error, pair[1].retry_at) == failure), None)) is None:
+            return None
+        if (wait := blocker[1]).reason in FAULTS:
+            return blocker
+    return None
 
 
 def make_wait(ctx: Context, shared: SharedTree, waits: Mapping[Record, Wait]) -> None:
@@ -49,17 +79,28 @@ def make_wait(ctx: Context, shared: SharedTree, waits: Mapping[Record, Wait]) ->
         if (peer := incomplete_peer(ctx, shared, source.session, None)) is not None:
             shared.caught_up.defer(peer, 0, ctx.now)
     for record, wait in waits.items():
-        pending.set_wait(record, wait)
-        if wait.reason is Reason.CONTENT and not record.was_missed:
-            record.was_missed = True
+        if wait.reason is Reason.CONTENT:
             lacking.append(record)
-        if not wait.error and (len(pending) > MAX_PENDING or pending.chunk_bytes > MAX_CHUNK_BYTES):
-            pending.remove(record)
-            if wait.is_brief:  # no other holds up all pointers
-                shared.caught_up.missed(ctx.now)
-    if lacking:
+        pending.set_wait(record, failure(ctx, record, Wait(Reason.CONTENT)) if wait.reason is Reason.CONTENT else wait)
+    if not all(record.was_missed for record in lacking):
         shared.caught_up.missed(ctx.now)
-        request(ctx, shared, lacking)
+    for record in lacking:
+        record.was_missed = True
+    request(ctx, shared, lacking)
+    if waits and (len(pending) > MAX_PENDING or pending.chunk_bytes > MAX_CHUNK_BYTES):
+        _drop_overflow(shared, waits, ctx.now)
+
+
+def _drop_overflow(shared: SharedTree, newest: Mapping[Record, Wait], now: int) -> None:
+    """Drop the newest waits if those without a fault exceed a limit."""
+    if not (dropped := {record: wait for record, wait in newest.items() if not wait.error}):
+        return
+    counted = [record for record, wait in shared.pending.waiting() if not wait.error]
+    if len(counted) > MAX_PENDING or sum(len(record.entry.chunks) for record in counted) > MAX_CHUNK_BYTES:
+        for record in dropped:
+            shared.pending.remove(record)
+        if any(wait.is_brief for wait in dropped.values()):  # else a catch-up that overflows would never end
+            shared.caught_up.missed(now)
 
 
 def note_outcomes(
@@ -105,10 +146,16 @@ def request(ctx: Context, shared: SharedTree, records: Iterable[Record]) -> None
 
 
 def request_due(ctx: Context, shared: SharedTree, now: int) -> None:
-    """Fetch the content of the failed files whose back-off has ended."""
+    """Fetch the content of the files whose back-off has ended."""
     due = shared.pending.take_due(now)
-    failed = (record for record in due if record.reason in (Reason.FAILED, Reason.IN_USE))
+    failed = (record for record in due if record.reason in (Reason.FAILED, Reason.IN_USE, Reason.CONTENT))
     request(ctx, shared, [record for record in failed if not record.has_content(shared.tree)])
+
+
+def drop_abandoned(shared: SharedTree, now: int) -> None:
+    """Drop the failed versions that no peer sends any more. Else what depends on them would wait for ever."""
+    failed = (record for record in shared.pending if record.reason in (Reason.FAILED, Reason.CONTENT))
+    _drop(shared, [record for record in failed if now - record.source.arrived_at > _LIFETIME], now)
 
 
 def drop_lost(ctx: Context, shared: SharedTree, now: int) -> None:

@@ -36,6 +36,7 @@ class Reason(Enum):
     OPENING = "it is not opened to more users until {blocker} is in sync"
     NEW_NAME = "its deletion waits for the new name {blocker}"
     TARGET = "its target lacks {blocker}"
+    LINK = "its deletion waits for the link {blocker}, which still leads to it"
     ORDER = "it follows the older change of {blocker}"
     NOT_EMPTY = "the directory that it replaces still has content"
     CONTENT = "its content is being fetched again"
@@ -47,9 +48,9 @@ _AFTER_FAULT = {
     Reason.CLOSING: "{blocker} could not be closed as on the other host",
 }
 FAULTS = frozenset({Reason.FAILED, Reason.REFUSED, Reason.IN_USE})
-"""The reasons for which a version is not tried again when a peer repeats it, but only when its wait is over."""
-RETRIED = FAULTS | {Reason.CHANGED}
-"""The reasons that an attempt has found. Only another attempt tells whether they still hold."""
+"""The reasons that are an entry's own fault. It is tried again when its wait is over, however often it is sent."""
+RETRIED = FAULTS | {Reason.CHANGED, Reason.CONTENT}
+"""The reasons that the planner can't check. Only another attempt tells whether they still hold."""
 
 
 class Wait(NamedTuple):
@@ -106,9 +107,9 @@ class Record:
     since: int
     """The first arrival of a version of the path. The pointers that came after that follow the path."""
     is_staged: bool = False
-    """Whether the disk was given the content, and should still have it."""
+    """Whether the disk was given the content. Only a commit tells whether it has kept that."""
     wait: Wait | None = None
-    """None until the planner has made it wait."""
+    """None while its batch is being planned or committed, also if that repeats it."""
     attempts: int = 0
     """How many commits have found the path changed."""
     failures: int = 0

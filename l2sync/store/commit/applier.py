@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from itertools import compress
 
+from l2sync.base.commit_outcome import Outcome
 from l2sync.base.display_path import display_path
 from l2sync.modtree import (
     ROOT,
@@ -50,14 +51,13 @@ from .directories import NOT_EMPTY, CommitDirectories, Unsynced
 from .forwarding import Forwarding
 from .hidden_directories import HiddenDirectories
 from .job import Job
-from .kept_names import KeptNames
 from .late_writers import LateWriters
 from .link_plan import LinkPlan
 from .masked_writes import MaskedWrites
 from .new_directories import NewDirectories
 from .new_files import NewFiles
 from .old_files import OldFiles
-from .outcomes import CommitResult, Outcomes, Refusal
+from .outcomes import CommitResult, Outcomes, Refusal, outcomes_of
 from .precondition import Precondition, PreconditionCheck
 from .step_plan import StepPlan
 from .touched_directories import TouchedDirectories
@@ -77,6 +77,9 @@ class Applier:
 
     A file is replaced only if the index knows it. An error at one path ends that path's job, and the
     others go on. `run` returns after all of it is durable on disk, so that the index can record it.
+
+    ``is_planned``: whether the node's planner takes up what is skipped. The pointers then end at the first link or
+    deletion after a failure, since only the planner knows which of those depend on it.
     """
 
     def __init__(
@@ -92,7 +95,9 @@ class Applier:
         freeing: DeferredFree | None,
         scans: ScanSession,
         confined: Confinements,
+        is_planned: bool,
     ) -> None:
+        self._is_planned = is_planned
         self._receive, self._reported = scans.receive, ReportedPaths() if scans.receive else scans.seen
         self._swapper = swapper
         self._beneath = beneath = swapper.beneath
@@ -124,7 +129,6 @@ class Applier:
         self._late_writers = LateWriters(swapper, batch, self.outcomes, freeing)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
-        self._kept_names = KeptNames((), self.known, self._result.failed)
         self._hidden = HiddenDirectories(swapper, batch, self._directories, self.outcomes, ())
         self._records: list[tuple[Entry, bytes]] = []
         self._packed_records: list[tuple[Item, bytes]] = []
@@ -157,7 +161,7 @@ class Applier:
         """These targets of the commit are refused. Others may depend on them."""
         self.known.update(self._index.rows([entry.path for entry, _ in refusals]))
         for entry, reason in refusals:
-            self._result.failed[entry.path] = reason
+            self.outcomes.refuse(entry.path, reason)
             self._refused.append(entry)
             if entry.kind is Kind.DIR and _would_close(entry, self.known.get(entry.path)):
                 self._wanted_directories[entry.path] = entry
@@ -233,8 +237,10 @@ class Applier:
         self.outcomes.each(self._old_files.remove(self._remove) + deletions, self._remove)
         if self._hidden.top_of and not self._written.sync_each():
             self._beneath.sync()  # else a power failure could leave a revealed directory half filled
+        is_stopped = False
         for job in ordered:
-            self.outcomes.each([job] if self.outcomes.lacks_file else (), self.outcomes.skip)
+            is_stopped = is_stopped or self.outcomes.lacks_file or self._may_depend_on_failure(job)
+            self.outcomes.each([job] if is_stopped else (), self.outcomes.skip)
             if job.entry.kind is Kind.DIR:
                 self.outcomes.each([job], self._reveal)
                 self._hidden.drop(job.path)
@@ -242,6 +248,10 @@ class Applier:
                 self.outcomes.each([job], self._remove)
             else:
                 self.outcomes.each([job], self._follow)
+
+    def _may_depend_on_failure(self, job: Job) -> bool:
+        is_dependent = job.entry.deleted or job.entry.kind is Kind.LINK
+        return self._is_planned and is_dependent and bool(self._result.failed)
 
     def _place_all(self, jobs: list[Job]) -> None:
         """Put these jobs' targets in place, and the files that need no job."""
@@ -261,8 +271,6 @@ class Applier:
         reported = (path for path in self._reported.keys() & paths if not self._reported[path][1].deleted)
         gone = set(filter(self._directories.is_gone, reported))
         self._order = StepPlan(entries.exceptions)
-        if self._order.needed:  # the deletion of an old name is a pointer
-            self._kept_names = KeptNames((*self._refused, *entries), self.known, self._result.failed)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
         rewritten, known_paths = list[Job](), set(rows)
         if has_packed_rows(entries, rows):
@@ -275,13 +283,14 @@ class Applier:
             before = None if known is None or known.deleted else known
             job = Job(entry, row, before)
             if entry.kind is Kind.SOCKET:
-                self._result.failed[entry.path] = "sockets are not synced"
+                self.outcomes.refuse(entry.path, "sockets are not synced")
             elif entry.kind in SPECIAL and not self._special:
-                self._result.failed[entry.path] = "FIFOs and devices are not synced here: see the option devices"
+                self.outcomes.refuse(entry.path, "FIFOs and devices are not synced here: see the option devices")
             elif entry.path in gone and not entry.deleted:
                 self.outcomes.change(job)
             elif known is not None and _unseen_version(known, entry):
                 self._result.changed.append(entry.path)
+                outcomes_of(self._result)[entry.path] = Outcome.CHANGED
             elif job.alike_by_name and not self._passes(job, self._judge.check_name):
                 continue  # it has failed, or a user has changed it
             elif row is not None and before is not None and before.same_state(entry):
@@ -290,7 +299,7 @@ class Applier:
                 else:  # if the user has changed the file, its signature still shows it
                     self._records.append((entry, row.signature))
             elif before is not None and not entry.deleted and (reason := acl_refusal(before, self._beneath)):
-                self._result.failed[entry.path] = reason
+                self.outcomes.refuse(entry.path, reason)
             else:
                 self._jobs[entry.path] = job
         if rewritten:
@@ -480,13 +489,10 @@ class Applier:
             held.give_rights(job.entry, there, xattrs)
 
     def _keeps_name(self, job: Job) -> bool:
-        """Whether a job ends because what it would remove was moved, and could not get its new name."""
-        if self.outcomes.is_unmoved(job):
+        """Whether a job ends because what it would remove has not followed a partial host's rename."""
+        if is_unmoved := self.outcomes.is_unmoved(job):
             self.outcomes.change(job)
-            return True
-        if (reason := self._kept_names.reason(job)) is not None:
-            self.outcomes.skip(job, reason)
-        return reason is not None
+        return is_unmoved
 
     def _remove(self, job: Job) -> None:
         if (not (was_directory := job.was_directory) and not self._may_proceed(job)) or self._keeps_name(job):

@@ -108,14 +108,14 @@ class HiddenDirectories:
             self._directories.hold(job.path, copy)
 
     def drop(self, top: TreePath) -> None:
-        """Remove a directory that could not get its name, and end the jobs in it: their entries are sent again."""
+        """Remove a directory that could not get its name, and skip the jobs in it."""
         if top not in self._staged:
             return
         members = {job.path for job in self._members[top]}
         self._outcomes.ended[:] = [job for job in self._outcomes.ended if job.path not in members]
         for job in self._members[top]:
             if job.path in self._outcomes.jobs:
-                self._outcomes.change(job)
+                self._outcomes.skip(job)
         self._remove(top)
 
     def close(self) -> None:

@@ -25,8 +25,18 @@ from l2sync.store.staging.swap import Raced
 from .job import Job
 
 
+class _WithOutcomes:
+    """Has the slot for `outcomes_of`. It is no field of `CommitResult`, since those are part of the public API."""
+
+    __slots__ = ("_outcomes",)
+    _outcomes: dict[TreePath, Outcome]
+
+    def __post_init__(self) -> None:
+        self._outcomes = {}
+
+
 @dataclass(slots=True)
-class CommitResult:
+class CommitResult(_WithOutcomes):
     """The result of a commit.
 
     ``applied``: entries that are on disk now. ``changed``: paths that a user has changed, to be scanned. ``failed``:
@@ -36,11 +46,10 @@ class CommitResult:
     applied: Sequence[Entry] = field(default_factory=list)
     changed: list[TreePath] = field(default_factory=list)
     failed: dict[TreePath, str] = field(default_factory=dict)
-    _outcomes: dict[TreePath, Outcome] = field(default_factory=dict, init=False, repr=False, compare=False)
 
 
 def outcomes_of(result: CommitResult) -> dict[TreePath, Outcome]:
-    """Why each target of a commit is not in place. This is no member, since those are part of the public API."""
+    """Why each target of a commit is not in place."""
     return result._outcomes  # noqa: SLF001
 
 
@@ -193,6 +202,10 @@ class Outcomes:
 
     def fail(self, job: Job, reason: str) -> None:
         """End a job that can't be done."""
-        self.result.failed[job.path] = reason
-        outcomes_of(self.result)[job.path] = Outcome.IN_USE if reason == IN_USE else Outcome.FAILED
+        self.refuse(job.path, reason)
         self.jobs.pop(job.path, None)
+
+    def refuse(self, path: TreePath, reason: str) -> None:
+        """Record the failure of a target, which need not have a job."""
+        self.result.failed[path] = reason
+        outcomes_of(self.result)[path] = Outcome.IN_USE if reason == IN_USE else Outcome.FAILED

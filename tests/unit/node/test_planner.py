@@ -155,6 +155,15 @@ CASES = {
     "a failed file holds up only the links to it": Case(
         ["v2/ 755"], ["current -> v2", "other -> v1"], {"current": "TARGET v2/f"}, waiting={"v2/f 644 x": FAILED}
     ),
+    "so does a file whose content is fetched again": Case(
+        ["v2/ 755"], ["current -> v2"], {"current": "TARGET v2/f"}, waiting={"v2/f 644 x": Wait(Reason.CONTENT)}
+    ),
+    "what a waiting link leads to stays": Case(
+        ["current -> v1", "v0/ 755", "v1/ 755", "v1/f 644 x"],
+        ["v0 deleted", "v1 deleted", "v1/f deleted"],
+        {"v1": "LINK current", "v1/f": "LINK current"},
+        waiting={"current -> v2": FAILED},
+    ),
     "a file that is open here holds up no link": Case(
         ["v2/ 755", "v2/log 644 x"], ["current -> v2"], {}, waiting={"v2/log 644 y": IN_USE}
     ),
@@ -210,6 +219,7 @@ def test_a_wait_names_the_fault_at_the_end_of_its_chain():
     [
         (["d/new 644 y", "d/f deleted"], {}, False, True),
         (["d/new 644 y"], {"other 644 x": FAILED, "l -> d": CHANGED}, True, True),
+        (["d/f deleted"], {"l -> e": FAILED}, False, False),
         (["missing/new 644 y"], {}, False, False),
         (["d/new 644 y"], {"d/ 700": FAILED}, False, False),
         (["d/f deleted"], {}, True, False),
