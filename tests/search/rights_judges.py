@@ -273,7 +273,9 @@ class Prompt(Judge):
 
     def _case(self, host: Host, act: Act) -> Case:
         took = self._arrivals.get((host.number, act), self.world.now) - act.time
-        doubt = Exemption.OF_0_3_0 if host.is_old and self.world.troubled(host, act.time, "open") else None
+        was_open = (path for path, time in host.last_open.items() if time >= act.time)
+        waits = host.is_old and any(act.path in (path, *ancestors(path)) for path in was_open)
+        doubt = Exemption.OF_0_3_0 if waits else None
         return took < self._LIMIT, f"{act} has taken {took / SECOND:.1f} s to {host.name}", doubt
 
     def _is_undisputed(self, act: Act) -> bool:
