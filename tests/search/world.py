@@ -222,11 +222,19 @@ class World:
 
     def _is_watched(self, host: Host, acts: list[Act], before: dict[str, int]) -> bool:
         """Whether an agent has had the time to watch the directories above these acts. ``before``: the old inodes."""
-        since, renamed = self.now - self._watching, {act.path for act in acts if act.moved}
+        since, renamed = self._read_events_until(host), {act.path for act in acts if act.moved}
         above = {path for act in acts for path in ancestors(act.path)} - renamed
         is_new = any(path not in before or self._appeared.get((host, path, before[path]), 0) > since for path in above)
         is_waiting = host.agent is not None and host.agent.is_waiting
-        return not is_new and not is_waiting and not self.troubled(host, since, "down", "pause", "stall", "full")
+        return not is_new and not is_waiting and not self.troubled(host, since, "down", "pause")
+
+    def _read_events_until(self, host: Host) -> int:
+        """Up to when an agent has surely dealt with the kernel's events. A hung or full disk only delays that."""
+        time = self.now - self._watching
+        for trouble in reversed(self.troubles):
+            if trouble.host is host and trouble.kind in ("stall", "full") and trouble.lasted_until(time):
+                time = min(time, trouble.start - self._watching)
+        return time
 
     def agent_worked(self, host: Host, commanded: bool) -> None:
         """Call it after each job of an agent."""
@@ -275,9 +283,8 @@ class World:
         if kind == "down":
             self._last_heard.append((host, self.now, self.record.disks[host.number].copy()))
             # The events of renames that are not scanned yet end with the process.
-            recent = (
-                act for act in self.record.acts if act.time > self.now - self._watching and act.host == host.number
-            )
+            since = self._read_events_until(host)
+            recent = (act for act in self.record.acts if act.time > since and act.host == host.number)
             others = [other for other in self.hosts if other is not host]
             unsent = (act for act in recent if not any(self.had_before(other, act, self.now) for other in others))
             self.unwatched.update(act for act in unsent if act.moved)
