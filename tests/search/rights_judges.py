@@ -275,7 +275,8 @@ class Prompt(Judge):
         took = self._arrivals.get((host.number, act), self.world.now) - act.time
         was_open = (path for path, time in host.last_open.items() if time >= act.time)
         waits = host.is_old and any(act.path in (path, *ancestors(path)) for path in was_open)
-        doubt = Exemption.OF_0_3_0 if waits else None
+        is_contested = any(map(act.is_concurrent, self.record.by_path[act.path]))  # it makes a conflict copy then
+        doubt = Exemption.OF_0_3_0 if waits or (is_contested and self.world.scenario.released) else None
         return took < self._LIMIT, f"{act} has taken {took / SECOND:.1f} s to {host.name}", doubt
 
     def _is_undisputed(self, act: Act) -> bool:
