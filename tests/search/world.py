@@ -361,8 +361,24 @@ class World:
                 ):
                     self.excuse_difference(Exemption.OF_0_2_0)
                     continue
+                if one and two and self._is_misindexed(path, 0, host.number):
+                    self.excuse_difference(Exemption.OF_0_2_0)
+                    continue
                 return f"{path or '.'} is {one or 'missing'} on h0, and {two or 'missing'} on {host.name}"
         return None
+
+    def _is_misindexed(self, path: str, *hosts: int) -> bool:
+        """Whether one of these hosts had 0.2.0, and has committed a peer's write at a path that its user had removed.
+
+        If the scan of its user's own write was late, its index has that one, and its disk the peer's.
+        """
+        acts = self.record.by_path[path]
+        for host in set(hosts).intersection(self.scenario.released) if self.scenario.has_0_2_0 else ():
+            own = [act for act in acts if act.host == host and act.time >= self.began]
+            removals = [act for act in own if act.after is None and any(map(act.follows, own))]
+            if any(act.after and act.is_concurrent(removal) for act in acts for removal in removals):
+                return True
+        return False
 
     def _has_stale_time(self, directory: str, *hosts: int) -> bool:
         """Whether one of these hosts had 0.2.0, and has put back into a directory what a mass deletion removed.
