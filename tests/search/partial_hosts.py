@@ -64,6 +64,8 @@ class Follows(judges.Judge):
         has_rejoined = any(op.do == "exclude" for op in world.scenario.operations) or bool(self.record.void)
         if has_rejoined or world.commanded_at or any(one.kind == "replaced" for one in world.troubles):
             return False
+        if rename.excludes(rename.new):  # for that host, it is a move out of the tree
+            return False
         places = tops.union(*map(ancestors, tops))
         near = (one for one in self.record.acts if one.path in places or not tops.isdisjoint(ancestors(one.path)))
         others = (one for one in near if one not in rename.acts)
