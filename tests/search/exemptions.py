@@ -91,8 +91,8 @@ class Exemption(Enum):
 
     # Rights.
     OWNER_LET_IN = (
-        "the owner of a file that the opener could not know is not locked out",
-        "An owner can give himself any right.",
+        "the owner of a file that the opener could not know is not locked out, nor the group that it prefers",
+        "An owner can give himself any right, and a group that has more than others was meant to (decision 157).",
     )
     HANDED_OVER = (
         "a change that both admits and shuts out users comes after the files that it waits for",

@@ -526,7 +526,8 @@ class Disclosure(Judge):
         view = self.record.disks[host.number].view
         confined = (one for one in ancestors(path) if any(map(self.record.withheld.get, self.record.by_path[one])))
         excluded = filter(host.excludes, ancestors(path))
-        if gained <= {state.uid, *(view[one].uid for one in (*confined, *excluded))} and any(
+        preferred = {state.gid} if state.mode >> 3 & ~state.mode & 0o7 else set()
+        if gained <= {state.uid, *preferred, *(view[one].uid for one in (*confined, *excluded))} and any(
             _may_be_unknown(self.world, host, act) for act in writes
         ):
             return Exemption.OWNER_LET_IN
