@@ -620,7 +620,11 @@ class Disclosure(Judge):
         acts = (act for one in ancestors(path) for act in self.record.by_path[one])
         changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
         changed = [act for act in changed if self.record.void.get(act) != Exemption.NOT_JOINED]
-        for write in writes if all(self.record.void.get(act) == Exemption.NOT_JOINED for act in writes) else ():
+        is_joiners = all(self.record.void.get(act) == Exemption.NOT_JOINED for act in writes)
+        is_published = any(
+            self.world.had_before(host, act, self.world.now) and act.host != host.number for act in writes
+        )
+        for write in writes if is_joiners and not is_published else ():
             changed = [act for act in changed if self._comes_after_join(act, self.world.hosts[write.host])]
         for write in writes:  # what a partial host excludes never reaches it, however old it is
             blind = (act for act in changed if self.world.hosts[act.host].excludes(path))
