@@ -259,6 +259,8 @@ class Outcome(Judge):
                 doubts += (self.by_0_2_0(one.time, one.host) for one in rivals if one.after is None)
             if all(replacers) and any(self._may_be_mistaken(act, twin) for act, twin in permutations(acts, 2)):
                 doubts.append(Exemption.AMBIGUOUS)
+            if not acts and self._is_restricted_by_0_3_0(path, state):
+                doubts.append(Exemption.OF_0_3_0)
             if any(map(self.record.may_return, acts)):
                 doubts.append(Exemption.SET_BACK)
             if self._was_changed_while_kept(path, state):
@@ -268,6 +270,15 @@ class Outcome(Judge):
                 doubts.append(Exemption.CHANGED_IN_PRIVATE)
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
+
+    def _is_restricted_by_0_3_0(self, path: str, state: State) -> bool:
+        """Whether a file that was written beside an opening is left to its owner, as docs/upgrade.md describes."""
+        if not any(host.ran(Release.V0_3_0, self.world.began) for host in self.world.hosts):
+            return False
+        writes = [act for act in self.record.by_path[path] if same_content(act.after, state)]
+        openings = (act for above in ancestors(path) for act in self.record.by_path[above] if act.is_of_rights)
+        is_private = any(state.mode == act.after.mode & 0o700 and state.uid == act.after.uid for act in writes)
+        return is_private and any(opening.is_concurrent(act) for opening in openings for act in writes)
 
     def _stands(self, act: Act) -> bool:
         return not (act in self.record.restored or act in self.record.presumed or self.record.is_destroyed(act))
