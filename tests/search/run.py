@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from enum import Enum
 from functools import partial
 from importlib import import_module
+from itertools import combinations
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -203,6 +204,12 @@ async def _converge(world: World, calm_s: float) -> None:
         calm, pause = lacking is None, min(pause * 1.2, 1)
 
 
+def _has_rival_owners_on_0_3_0(world: World, host: Host, directory: str) -> bool:
+    """Whether two hosts have changed a directory's rights concurrently. 0.3.0 may take that for a replacement."""
+    changes = [act for act in world.record.by_path[directory] if act.is_of_rights]
+    return host.release is Release.V0_3_0 and any(a.is_concurrent(b) for a, b in combinations(changes, 2))
+
+
 def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None:
     """End the run without a fault if the trees differ only in directories that must wait.
 
@@ -212,7 +219,8 @@ def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None
         failure.path
         for host, status in zip(world.hosts, statuses, strict=True)
         for failure in (status.trees[0].failing if status else ())
-        if "by hand" in failure.reason and would_hand_over(world, host, failure.path)
+        if "by hand" in failure.reason
+        if would_hand_over(world, host, failure.path) or _has_rival_owners_on_0_3_0(world, host, failure.path)
     }
     failing = {failure.path for status in filter(None, statuses) for failure in status.trees[0].failing}
     waiting = {path for path in failing if not refused.isdisjoint(ancestors(path))}
