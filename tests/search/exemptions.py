@@ -75,7 +75,7 @@ class Exemption(Enum):
         "One open log must not stop all deployments, or keep a whole site closed.",
     )
     FAILING_FILE = (
-        "a file fails on a host, for lack of space or of its owner's account, and other paths pass it",
+        "a file may fail on an old agent or a relay, for lack of space or of an account, and other paths pass it",
         "One file's fault must not stop the tree. The status names the file, and it follows.",
     )
     MISSED_RENAME = (

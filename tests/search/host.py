@@ -26,10 +26,13 @@ from l2sync.agent.runtime.udp_service import UdpService
 from l2sync.modtree import TreePath
 from l2sync.modtree.exclude_rules import ExcludeRules
 from l2sync.node.receive.incoming_batch import IncomingBatch
+from l2sync.node.tree.path_failures import PathFailures
+from l2sync.node.tree.pending_set import PendingSet
 from l2sync.schema.named import Named
 from l2sync.schema.requests import Reply, StatusQuery, decode_reply, encode_line
 from l2sync.schema.status import Status
 from l2sync.store import TreeStore
+from l2sync.store.commit.outcomes import Outcomes
 
 from .disk import Disk
 from .kernel import MS, stat_calls
@@ -62,6 +65,9 @@ def replace_io() -> None:
     IncomingBatch.advance = _noting_deferrals(IncomingBatch.advance, _is_pending)
     old_batch = Release.V0_3_0.module("node.batches.incoming_batch").IncomingBatch
     old_batch.advance = _noting_deferrals(old_batch.advance, lambda batch, path: path in batch.put_off)
+    PendingSet.set_wait = _noting_failures(PendingSet.set_wait, lambda record, wait: [record.path] * bool(wait.error))
+    PathFailures.cannot_read = _noting_failures(PathFailures.cannot_read, lambda paths, now: paths)
+    Outcomes.refuse = _noting_failures(Outcomes.refuse, lambda path, reason: [path])  # listed when the commit ends
     trio.to_thread.run_sync = run_in_no_thread
     msgspec.structs.fields = cache(msgspec.structs.fields)  # it evaluates annotations for each configuration
     sqlite3.connect = partial(_connect, sqlite3.connect)
@@ -71,6 +77,15 @@ def _noting_restores(commit: Callable[..., T]) -> Callable[..., T]:
     def noted(store: TreeStore, key: tuple[int, int], *more: object) -> T:
         cast(AgentProcess, current_agent()).has_restored |= key[1] >= FIRST_BATCH
         return commit(store, key, *more)
+
+    return noted
+
+
+def _noting_failures(method, failing):
+    def noted(owner, *arguments):
+        world = current_agent().host.world
+        world.last_failures.update(dict.fromkeys(map(os.fsdecode, failing(*arguments)), world.now))
+        return method(owner, *arguments)
 
     return noted
 

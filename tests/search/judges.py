@@ -84,6 +84,14 @@ class Judge:
         near = {other.path for other in self.record.acts if other.time >= max(act.time - SECOND, world.began)}
         return is_large or len(near) > _SMALL_CHANGE
 
+    def is_listed_as_failing(self, file: Act) -> bool:
+        """Whether some status has named a file since its act, or a directory above it. Then others may pass it."""
+        return any(self.world.last_failures.get(path, -1) >= file.time for path in (file.path, *ancestors(file.path)))
+
+    def by_unseen_failure(self) -> Exemption | None:
+        """The exemption for a file that may fail, if the run has old agents. Their lists are not followed."""
+        return Exemption.FAILING_FILE if self.world.scenario.released else None
+
     def check(self, holds: bool, fault: str, exemption: Exemption | None = None) -> None:
         """Count one case. One that an exemption covers is not judged, even if it holds: it could not have failed."""
         if exemption is not None:
@@ -423,8 +431,16 @@ class Order(Judge):
                 is_deleted = is_gone and any(one.after is None for one in self.record.replacers(file))
                 holds = is_deleted or not self.record.is_behind(host.number, file)
                 was_here = holds and self.world.had_before(host, file, pointer.time)
+                holds |= self._may_pass(host, pointer, file) and self.is_listed_as_failing(file)
                 doubt = None if was_here else self._doubt(host, pointer, file)
                 yield holds, f"{host.name} has {pointer} before {file}", doubt
+
+    def _may_pass(self, host: Host, pointer: Act, file: Act) -> bool:
+        """Whether a full disk or the name service may make a file fail, and the pointer is no link to that new file."""
+        is_full = self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full")
+        is_link = pointer.after.kind == "link" and pointer.after.content == file.path
+        is_new_target = is_link and len(self.record.by_path[file.path]) == 1
+        return bool(is_full or self.world.names.excuse(file)) and not is_new_target
 
     def _may_lag(self, file: Act, pointer: Act) -> bool:
         """Whether an ordinary write may overtake a file. Small ones go in the order of their scans, unless missed.
@@ -460,10 +476,8 @@ class Order(Judge):
         was_open = host.last_open.get(file.path, 0) > max(file.time, self.world.now - 2 * SECOND)
         if was_open or file.path in host.open_paths():
             return Exemption.OPEN_FILE
-        is_full = self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full")
-        is_new_target = target == file.path and len(self.record.by_path[file.path]) == 1
-        if (is_full or self.world.names.excuse(file)) and not is_new_target:
-            return Exemption.FAILING_FILE
+        if self._may_pass(host, pointer, file) and (unseen := self.by_unseen_failure()):
+            return unseen
         relays = [one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit]
         rivals = {act.host for act in acts if act.is_concurrent(pointer)} - {host.number, pointer.host}
         if self.by_0_2_0(pointer.time, *rivals.intersection(one.number for one in relays)):
@@ -849,11 +863,12 @@ class Together(Judge):
             if not any(self.record.rivals(act)):
                 having = (one for one, disk in enumerate(self.record.disks) if disk.arrived & directory.bit)
                 relays = (one for one in having if self.record.is_behind(one, act))
-                doubt = self.record.void.get(act) or self.by_0_2_0(act.time, *relays) or self.world.names.excuse(act)
+                doubt = self.record.void.get(act) or self.by_0_2_0(act.time, *relays)
                 lacking = (one for one in self.world.hosts if self.record.is_behind(one.number, act))
                 relaying = (one for one in lacking if self.record.disks[one.number].arrived & directory.bit)
-                if any(self.world.troubled(one, act.time, "full") for one in (host, *relaying)):
-                    doubt = Exemption.FAILING_FILE
+                is_full = any(self.world.troubled(one, act.time, "full") for one in (host, *relaying))
+                if may_fail := is_full or bool(self.world.names.excuse(act)):
+                    doubt = doubt or self.by_unseen_failure()
                 if self._changed_while_missed(host, directory):
                     doubt = Exemption.MISSED_RENAME
                 if directory in self.world.unwatched and self.is_in_bulk(directory):
@@ -861,7 +876,8 @@ class Together(Judge):
                 if self._is_made_elsewhere(directory):
                     doubt = Exemption.MADE_ELSEWHERE
                 fault = f"{host.name} has the renamed {directory.path} without {act}"
-                yield not self.record.is_behind(host.number, act), fault, doubt
+                is_passed = may_fail and self.is_listed_as_failing(act)
+                yield is_passed or not self.record.is_behind(host.number, act), fault, doubt
 
     def _is_made_elsewhere(self, act: Act) -> bool:
         """Whether another host has made an equal directory, or any in place of a renamed one above."""

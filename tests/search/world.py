@@ -98,6 +98,8 @@ class World:
         self._appeared: dict[tuple[Host, str, int], int] = {}
         """By host, path and inode number: since when that inode has that path."""
         self.held_since: dict[Host, int] = {}
+        self.last_failures: dict[str, int] = {}
+        """When an agent of the current release last listed each path as failing."""
         self.whole_holds: list[Trouble] = []
         """The times for which a host has held the whole tree, which pauses it."""
         self.in_grace: set[Host] = set()
