@@ -10,7 +10,7 @@ from l2sync.base.commit_outcome import Outcome
 from l2sync.base.time_units import MS, SECOND
 from l2sync.modtree import Kind, TreePath
 from l2sync.node.base.context import Context
-from l2sync.node.tree.pending_set import FAULTS, RETRIED, PendingSet, Reason, Record, Wait
+from l2sync.node.tree.pending_set import FAULTS, RETRIED, PendingSet, Reason, Record, Source, Wait
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .local_facts import incomplete_peer
@@ -156,6 +156,23 @@ def drop_abandoned(shared: SharedTree, now: int) -> None:
     """Drop the failed versions that no peer sends any more. Else what depends on them would wait for ever."""
     failed = (record for record in shared.pending if record.reason in (Reason.FAILED, Reason.CONTENT))
     _drop(shared, [record for record in failed if now - record.source.arrived_at > _LIFETIME], now)
+
+
+def drop_replayed(ctx: Context, shared: SharedTree) -> None:
+    """Drop what came too early from a peer with which this node has caught up since.
+
+    The peer sends again, in order, all of it that differs. The rest would wait for ever, and hold up its dependents.
+    """
+
+    @cache
+    def is_replayed(source: Source) -> bool:
+        was_early = incomplete_peer(ctx, shared, source.session, source.batch) is not None
+        return was_early and incomplete_peer(ctx, shared, source.session, None) is None
+
+    deferred = [record for record in shared.pending if record.reason is Reason.CATCH_UP]
+    for record in deferred:
+        if is_replayed(record.source):
+            shared.pending.remove(record)
 
 
 def drop_lost(ctx: Context, shared: SharedTree, now: int) -> None:
