@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -59,6 +60,7 @@ def assert_in_sync(cluster: Cluster) -> None:
 def assert_held_and_undone(cluster: Cluster, mistake: str) -> None:
     writer, other, _ = cluster.agents
     before = judge.snapshot(other.tree)
+    time.sleep(2)  # a restore also takes back the deletions of the two seconds before (docs/limits.md)
     run(writer, mistake)
     assert wait(lambda: holders(cluster) == [writer.number])
     done = other.ask("restore", "www")
