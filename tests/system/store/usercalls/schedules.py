@@ -446,11 +446,13 @@ class _Schedule:
 
     def _judge_another(self, told: list[list[Entry]]) -> None:
         """The host that was told, in whose own directory this is called; nobody acts there."""
-        other = self._host()
-        for entries in told:
-            key, entries = other.prepare(entries)
+        other, pending = self._host(), dict[bytes, Entry]()
+        for batch in told:
+            pending |= {entry.path: entry for entry in batch}  # as a node keeps what a commit has not applied
+            key, entries = other.prepare(pending[path] for path in sorted(pending))
             other.deliver(self.host, key, entries)
-            other.commit(key, entries)
+            for entry in other.commit(key, entries).applied:
+                del pending[entry.path]
             self.result.wrong += [f"where it was told: {one}" for one in self._of_contents(survey())]
         other.store.close()
 
