@@ -167,8 +167,18 @@ def _lacking_directory(plan: Plan, directory: TreePath) -> Wait | None:
 
 
 def _unclosed_directories(plan: Plan, records: Collection[Record]) -> _Findings:
-    """New content and wider rights wait for a version of a directory above that keeps users away from them."""
-    closings = cache(lambda directory: _closings(plan, directory))
+    """New content and wider rights wait for a version of a directory above that keeps users away from them.
+
+    If that waits for an old name which a joining tree removes after this commit's rename, the content goes first, since
+    the rename follows it.
+    """
+    left = (record for record in plan.facts.displacing if plan.wait_of(record) == Wait(Reason.NEXT_COMMIT))
+    old_names = {record.path for record in left if record.entry.is_pointer}
+
+    @cache
+    def closings(directory: TreePath) -> list[tuple[Record, Wait]]:
+        return [(closing, wait) for closing, wait in _closings(plan, directory) if wait.blocker not in old_names]
+
     for record in records if len(plan.pending) > len(records) else ():
         for closing, wait in closings(parent(record.path)) if record.path != ROOT else ():
             if _relies_on(plan, record, closing):

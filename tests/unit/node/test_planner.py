@@ -187,6 +187,14 @@ CASES = {
         closed=["d/ 705"],
         openings={"d": Verdict(True, None, {b"d/old"})},
     ),
+    "content goes before a closing that waits for a joining tree's rename": Case(
+        ["d/ 750", "d/old 644 x"],
+        ["d/ 705", "d/old moved", "d/file 644 y", "new 644 x", "l -> d"],
+        {"d/old": "NEXT_COMMIT", "d": "OPENING d/old"},
+        closed=["d/ 705"],
+        openings={"d": Verdict(True, None, {b"d/old"})},
+        displacing=("d/old",),
+    ),
     "a joining tree moves an old name aside after the new one is made": Case(
         ["a 644 x"], ["a deleted", "b 644 x"], {"a": "NEXT_COMMIT"}, displacing=("a",)
     ),
