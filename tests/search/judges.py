@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -438,7 +439,8 @@ class Order(Judge):
     def _may_pass(self, host: Host, pointer: Act, file: Act) -> bool:
         """Whether a full disk or the name service may make a file fail, and the pointer is no link to that new file."""
         is_full = self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full")
-        is_link = pointer.after.kind == "link" and pointer.after.content == file.path
+        target = posixpath.join(posixpath.dirname(pointer.path), pointer.after.content)
+        is_link = pointer.after.kind == "link" and posixpath.normpath(target) == file.path
         is_new_target = is_link and len(self.record.by_path[file.path]) == 1
         return bool(is_full or self.world.names.excuse(file)) and not is_new_target
 
