@@ -159,9 +159,10 @@ def drop_abandoned(shared: SharedTree, now: int) -> None:
 
 
 def drop_replayed(ctx: Context, shared: SharedTree) -> None:
-    """Drop what came too early from a peer with which this node has caught up since.
+    """Drop what came too early from a peer with which this node has caught up since, if the tree has that version.
 
-    The peer sends again, in order, all of it that differs. The rest would wait for ever, and hold up its dependents.
+    The peer sends again only what differs. A lingering directory doesn't differ from its tombstone, so it would wait
+    for ever, and hold up its content.
     """
 
     @cache
@@ -171,7 +172,8 @@ def drop_replayed(ctx: Context, shared: SharedTree) -> None:
 
     deferred = [record for record in shared.pending if record.reason is Reason.CATCH_UP]
     for record in deferred:
-        if is_replayed(record.source):
+        mine = shared.tree.get(record.path)
+        if mine is not None and mine.version.covers(record.entry.version) and is_replayed(record.source):
             shared.pending.remove(record)
 
 
