@@ -172,9 +172,9 @@ class LocalChanges(Component):
 
     def _come_back(self, shared: SharedTree, event: Observed, now: int) -> Observed:
         """Files that vanished while no agent ran are not deleted: they come back from other nodes (decision 73)."""
-        gone = {one.path: one for one in event.observations if one.path in event.unwatched}
-        known = ((one, shared.tree.get(path)) for path, one in gone.items())
-        made = tuple(unversioned(one, old) for one, old in known if old is not None)
+        gone = {seen.path: seen for seen in event.observations if seen.path in event.unwatched}
+        known = ((seen, shared.tree.get(path)) for path, seen in gone.items())
+        made = tuple(unversioned(seen, old) for seen, old in known if old is not None)
         for entry in made:
             shared.tree.put(entry)
         shared.changed_at = now
