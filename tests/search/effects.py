@@ -48,7 +48,8 @@ def _before(owner: type, name: str, describe: Callable[[Any], str | None]) -> No
 def _describe(subject: object) -> str | None:
     match subject:
         case api.Observed():
-            return f"scan{' of all' * subject.whole}: {_all(subject.observations)}"
+            unreadable = f" (unreadable: {dict(subject.unreadable)})" * bool(subject.unreadable)
+            return f"scan{' of all' * subject.whole}: {_all(subject.observations)}{unreadable}"
         case api.Persist():
             return f"index: {_all(subject.entries)}"
         case api.Commit():
