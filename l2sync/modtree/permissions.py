@@ -95,13 +95,13 @@ def _either(first: Grants, second: Grants) -> Grants:
 
 
 def _common(first: Grants, second: Grants) -> Grants:
-    """An entry of only one side keeps what the other gives to everybody. It goes if it then makes no difference."""
+    """An entry of only one side keeps what the other gives to everybody. It goes unless it denies or adds."""
     common = {key: first[key] & second[key] for key in first.keys() & second.keys()}
     others = common[OTHERS]
     for key in sorted(first.keys() ^ second.keys(), reverse=True):  # groups first: a user may fall back on them
         named, unnamed = (first, second) if key in first else (second, first)
         without_entry = reduce(or_, _of_groups(common), others) if key[0] == USER else others
-        if without_entry & ~named[key] or named[key] & _of_everybody(unnamed) != others:
+        if without_entry & ~named[key] or named[key] & _of_everybody(unnamed) & ~others:
             common[key] = named[key] & _of_everybody(unnamed)
     return common
 

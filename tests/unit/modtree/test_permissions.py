@@ -60,6 +60,13 @@ def test_a_change_that_takes_a_right_from_anybody_revokes(old, new):
     assert revokes(old, new) or not any(granted(old, *who) & ~granted(new, *who) for who in PEOPLE)
 
 
+def test_an_entry_that_grants_what_others_have_revokes_nothing():
+    old = Access(0o755, 0, 11, acl(0o755, (NAMED_USER, 5, 2), (OWNING_GROUP, 0, 0)))
+    new = old._replace(acl=acl(0o755, (NAMED_USER, 5, 2), (OWNING_GROUP, 0, 0), (NAMED_GROUP, 5, 12)))
+    assert not revokes(old, new)
+    assert table(intersection(old, new)) == table(old)
+
+
 @st.composite
 def with_reader(draw, base):
     """The result of ``chmod +`` or of ``setfacl -m`` that takes nothing away."""
