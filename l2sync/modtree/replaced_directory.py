@@ -13,6 +13,7 @@ from blake3 import blake3
 from .attribute_clock import has_closing, is_deliberate, lacks_closing
 from .entry import CONTENT_NAME, Entry, Kind
 from .opened_directory import is_closed, opens
+from .redirects import redirect_of
 
 _UNKNOWN = 2
 """The mark's counter while no node has told the directory's rights. No `_fingerprint` is even."""
@@ -34,7 +35,8 @@ def kept_closed(entry: Entry, directory: Entry | None, was_file: bool = False) -
     mark = _mark(entry)
     counter = entry.version.counter(mark)
     if directory is None or directory.kind is not Kind.DIR or is_provisional(directory):
-        was_file = was_file or any(name == CONTENT_NAME for name, _ in entry.xattrs)
+        # A redirect takes the place of a content's name, in the tombstone of a directory.
+        was_file = was_file or (CONTENT_NAME in dict(entry.xattrs) and redirect_of(entry) is None)
         if counter or not was_file or not has_closing(entry):
             return None
         return msgspec.structs.replace(entry, mode=stat.S_IRWXU, version=entry.version.advance(mark, _UNKNOWN))
