@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from l2sync.store.owners import accounts
 from l2sync.store.owners.name_service import Answer, Question
 
-from .disk import PRIVATE, ancestors, is_copy
+from .disk import PRIVATE, State, ancestors, is_copy
 from .exemptions import Exemption
 from .judges import Judge
 from .kernel import MS, SECOND
@@ -88,7 +88,7 @@ class SimulatedNames:
     def excuse(self, act: Act) -> Exemption | None:
         """The exemption for an act if a look-up has failed or hung that its path needs, or a directory above it."""
         acts = (other for path in (act.path, *ancestors(act.path)) for other in self._world.record.by_path[path])
-        numbers = {number for other in acts if other.after for number in (other.after.uid, other.after.gid) if number}
+        numbers = {number for other in acts if other.after for number in _ids(other.after) if number}
         has_failed = any(self._failed_until.get(number, 0) > act.time - HEALING for number in numbers)
         return Exemption.FAILING_FILE if has_failed else None
 
@@ -107,6 +107,12 @@ class SimulatedNames:
         else:
             answer()
         return future
+
+
+def _ids(state: State) -> set[int]:
+    """The owner, the group, and the users and groups that the ACLs name."""
+    named = (name.partition(":")[2] for name, _ in (*state.acl, *state.default_acl))
+    return {state.uid, state.gid, *(int(number) for number in named if number)}
 
 
 def _answer(future: Future[Answer], found: tuple[bytes, int] | None, error: str) -> None:
