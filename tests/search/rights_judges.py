@@ -405,8 +405,10 @@ def _heads(acts: list[Act]) -> list[Act]:
 
 
 def _denies(act: Act) -> bool:
-    """Whether an act gives a user an ACL entry with less than he had, if he is in one of the groups."""
+    """Whether an act removes an ACL entry, or gives a user one with less than he had if he is in one of the groups."""
     before = dict(act.before.acl or of_mode(act.before.mode))
+    if before.keys() - dict(act.after.acl or of_mode(act.after.mode)).keys():
+        return True
     by_groups = reduce(or_, (bits for name, bits in before.items() if name.startswith(GROUP)))
     return any(name[:2] == "u:" and name not in before and by_groups & ~bits for name, bits in act.after.acl)
 
