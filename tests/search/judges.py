@@ -709,7 +709,8 @@ class Restores(Judge):
         if not is_near or deletion.before.kind != "file" or self.world.troubles or self.world.scenario.released:
             return False
         others = (host for host in self.world.hosts if host.number != deletion.host)
-        return all(deletion.before.content in host.disk.kept_contents() for host in others)
+        was_sent = self.world.was_everywhere(deletion, self.world.now)
+        return was_sent and all(deletion.before.content in host.disk.kept_contents() for host in others)
 
     def succeeded(self, host: Host, held: list[Act]) -> None:
         """``held``: as it was before the restore."""
