@@ -88,9 +88,8 @@ class PartialWorld(World):
         acts = super().user_acted(host, by_command)
         places = {inode: path for path, inode in host.disk.inodes.items()}
         restarts = (op for op in self.scenario.operations if (op.do, op.host) == ("exclude", host.number))
-        # An agent that is down sees the rename with the patterns of a later start.
-        later = [pattern for op in restarts for pattern in op.other.split()] if host.agent is None else []
-        patterns = host.exclude or later
+        # An agent that ends before its scan sees the rename with the patterns of a later start.
+        patterns = [*host.exclude, *(pattern for op in restarts for pattern in op.other.split())]
         for act in acts if patterns else ():
             new = places.get(before.get(act.path), act.path)
             if new != act.path and act.before is not None and act.before.kind == "dir":
