@@ -369,7 +369,9 @@ class Faults:
             is_aside = any(one == inode and "aside/mounted-" in path for path, one in self._disk.inodes.items())
             if is_aside and not world.troubled(host, began) and (status := await world.status(host)) is not None:
                 world.mounts.replaced_for_long(host, status)
-            if op.n and inode in host.mounted_inodes and replaced == host.disks_replaced:
+            # 0.2.0 moves a file by a new link, and no event tells it of writes through a mount of the old one.
+            is_watched = not host.ran(Release.V0_2_0, began) or self._disk.inodes.get(op.path) == inode
+            if op.n and inode in host.mounted_inodes and replaced == host.disks_replaced and is_watched:
                 act_at_once(host, Operation("write_through", path=str(point)))
             host.mounted_inodes.discard(inode)
 
