@@ -266,7 +266,8 @@ class Outcome(Judge):
             else:  # it commits a file over its own report of that path, and then takes it for its user's write
                 rivals = (one for act in acts for one in self.record.by_path[path] if one.is_concurrent(act))
                 doubts += (self.by_0_2_0(one.time, one.host) for one in rivals if one.after is None)
-            if all(replacers) and any(self._may_be_mistaken(act, twin) for act, twin in permutations(acts, 2)):
+            twins = permutations(acts, 2) if all(replacers) else ()
+            if any(self._may_be_mistaken(act, twin) or self._is_deleted_twice(act, twin) for act, twin in twins):
                 doubts.append(Exemption.AMBIGUOUS)
             if not acts and self._is_restricted_by_0_3_0(path, state):
                 doubts.append(Exemption.OF_0_3_0)
@@ -296,6 +297,16 @@ class Outcome(Judge):
         """Whether all who replaced an act may have seen only an equal, concurrent one."""
         others = self.record.replacers(act)
         return act.is_concurrent(twin) and all(one.host != act.host and not one.follows(twin) for one in others)
+
+    def _is_deleted_twice(self, act: Act, twin: Act) -> bool:
+        """Whether two hosts have made equal files, and each has deleted its own, all concurrently.
+
+        A host that applies the other's deletion just after its user's can't tell that its user was first.
+        """
+        own, theirs = (list(self.record.replacers(write)) for write in (act, twin))
+        rivals = [deletion for deletion in theirs if deletion.after is None and deletion.host == twin.host]
+        are_repeats = all(deletion.after is None and any(map(deletion.is_concurrent, rivals)) for deletion in own)
+        return act.is_concurrent(twin) and are_repeats
 
     def _explains(self, act: Act, state: State) -> bool:
         """Whether a state is an act's, or has its content and merged rights."""
