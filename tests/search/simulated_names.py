@@ -163,4 +163,7 @@ class Moves(Judge):
         above = (act for path in ancestors(new.path) for act in self.record.by_path[path] if act.after is None)
         if any(not new.follows(act) and act.time != new.time for act in (*others, *above)):
             return Exemption.AMBIGUOUS
+        is_rescanned = self.world.troubled(self.world.hosts[new.host], new.time, "wiped")
+        if is_rescanned and self.world.names.excuse(new) and self.is_listed_as_failing(new):
+            return Exemption.FAILING_FILE  # it was readable when it was indexed, so nothing holds its old name
         return self.record.void.get(new)
