@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable
 from enum import Enum
 from functools import partial
 from importlib import import_module
-from itertools import combinations
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -197,6 +196,12 @@ async def _converge(world: World, calm_s: float) -> None:
                     await carry_out(world, Operation("restart", host.number))
                 began, has_restarted = world.now, True
                 continue
+            if stuck := _stuck_on_rights(world, statuses):
+                for host in stuck:
+                    world.excuse_difference(Exemption.OF_0_2_0 if host.runs_0_2_0 else Exemption.OF_0_3_0)
+                    await carry_out(world, Operation("restart", host.number, n=1))
+                began = world.now
+                continue
             for host, status in zip(world.hosts, statuses, strict=True):
                 host.note(f"status: {_not_in_sync(host, status) or 'in sync'}")
             _end_if_refused_rightly(world, statuses)
@@ -204,10 +209,11 @@ async def _converge(world: World, calm_s: float) -> None:
         calm, pause = lacking is None, min(pause * 1.2, 1)
 
 
-def _has_rival_owners_on_0_3_0(world: World, host: Host, directory: str) -> bool:
-    """Whether two hosts have changed a directory's rights concurrently. 0.3.0 may take that for a replacement."""
-    changes = [act for act in world.record.by_path[directory] if act.is_of_rights]
-    return host.release is Release.V0_3_0 and any(a.is_concurrent(b) for a, b in combinations(changes, 2))
+def _stuck_on_rights(world: World, statuses: list[Status | None]) -> list[Host]:
+    """The hosts whose old agent lists a directory as failing, of which a user has changed the rights."""
+    changed = {act.path for act in world.record.acts if act.is_of_rights and act.after.kind == "dir"}
+    pairs = ((host, status) for host, status in zip(world.hosts, statuses, strict=True) if status and host.is_old)
+    return [host for host, status in pairs if any(failure.path in changed for failure in status.trees[0].failing)]
 
 
 def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None:
@@ -219,8 +225,7 @@ def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None
         failure.path
         for host, status in zip(world.hosts, statuses, strict=True)
         for failure in (status.trees[0].failing if status else ())
-        if "by hand" in failure.reason
-        if would_hand_over(world, host, failure.path) or _has_rival_owners_on_0_3_0(world, host, failure.path)
+        if "by hand" in failure.reason and would_hand_over(world, host, failure.path)
     }
     failing = {failure.path for status in filter(None, statuses) for failure in status.trees[0].failing}
     waiting = {path for path in failing if not refused.isdisjoint(ancestors(path))}
