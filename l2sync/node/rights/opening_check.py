@@ -188,6 +188,12 @@ class OpeningCheck:
         """The differing paths whose entries the peer has yet to send."""
         return [path for path, difference in self._differences.items() if difference.theirs is None]
 
+    def unreceived(self) -> list[TreePath]:
+        """The paths whose awaited version is neither applied nor pending. The peer may have given it up."""
+        tree, pending = self.shared.tree, self.shared.pending
+        awaited = (difference.theirs for difference in self._differences.values() if difference.theirs is not None)
+        return [entry.path for entry in awaited if is_news(tree.get(entry.path), entry) and not pending.at(entry.path)]
+
 
 def _merged(mine: Entry, theirs: Entry) -> Entry:
     return merge(as_written(mine), as_written(theirs)).winner

@@ -169,10 +169,13 @@ class OpeningChecks(Component):
         self._send_query(check, True, now)
         check.due = now + max(_RETRY, (now - check.began) // 4)
         records = [record for path in check.openings for record in shared.pending.at(path)]
-        for record in records if now - check.began >= _REPORT_AFTER else ():
-            record.is_overdue = True
+        wanted = check.unheard()
+        if now - check.began >= _REPORT_AFTER:
+            wanted += check.unreceived()
+            for record in records:
+                record.is_overdue = True
         if check.is_listed and records:
-            self.ctx.ask_for(shared, ((path, False) for path in sorted(check.unheard())), now, check.peer.id)
+            self.ctx.ask_for(shared, ((path, False) for path in sorted(wanted)), now, check.peer.id)
 
     def next_deadline(self) -> int | None:
         """When a check has to send something (ns); None if there is none."""
