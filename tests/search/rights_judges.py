@@ -613,6 +613,13 @@ class Disclosure(Judge):
         """Whether a host had joined before it got an act. Until then, no other host could know its files."""
         return host.joined_at is not None and not self.world.had_before(host, act, host.joined_at + 1)
 
+    def _last_new(self, writes: list[Act]) -> int:
+        """When a host of these acts was last replaced by a new one."""
+        hosts = {self.world.hosts[write.host] for write in writes}
+        return max(
+            (one.start for one in self.world.troubles if one.host in hosts and one.kind == "replaced"), default=0
+        )
+
     def _both_take_effect(self, host: Host, path: str) -> bool:
         """That doesn't hold for a directory that two hosts have made."""
         disk = self.record.disks[host.number]
@@ -625,6 +632,10 @@ class Disclosure(Judge):
         is_joiners = all(self.record.void.get(act) == Exemption.NOT_JOINED for act in writes)
         is_published = any(
             self.world.had_before(host, act, self.world.now) and act.host != host.number for act in writes
+        )
+        edited = [act for act in self.record.by_path[path] if any(write.follows(act) for write in writes)]
+        is_published |= any(
+            act.follows(change) and change.time >= self._last_new(writes) for act in edited for change in changed
         )
         for write in writes if is_joiners and not is_published else ():
             changed = [act for act in changed if self._comes_after_join(act, self.world.hosts[write.host])]
