@@ -610,7 +610,7 @@ class Holds(Judge):
     def _check_reason(self, host: Host) -> None:
         knows_ages = not self.world.commanded_at and not self.world.troubled(host, 0)
         copies = sum(map(is_stashed, self.record.disks[host.number].view))  # they go with their directories
-        doubt = Exemption.NO_HISTORY if host.in_doubt else self.by_0_2_0(self.world.began, host.number)
+        doubt = self._by_lost_history(host) or self.by_0_2_0(self.world.began, host.number)
         is_allowed = self._disks[host].allows_hold(knows_ages, copies)
         if not is_allowed and host.release is Release.V0_3_0:  # it counts a deletion by another rule
             doubt = doubt or Exemption.OF_0_3_0
@@ -639,7 +639,12 @@ class Holds(Judge):
                     fault = f"{host.name} holds an ordinary tree: {held.text}"
                     self.check(host.in_doubt, fault, None if host.in_doubt else self._misread_swap(host))
                 else:
-                    self._check_deletion(host, held, Exemption.NO_HISTORY if host.in_doubt else None)
+                    self._check_deletion(host, held, self._by_lost_history(host))
+
+    def _by_lost_history(self, host: Host) -> Exemption | None:
+        """The exemption for a host in doubt, or one whose new inodes no scan could index. Those show its renames."""
+        is_unindexed = all(self.world.troubled(host, 0, kind) for kind in ("replaced", "names"))
+        return Exemption.NO_HISTORY if host.in_doubt or is_unindexed else None
 
     def _misread_swap(self, host: Host) -> Exemption | None:
         """The exemption for 0.2.0 if it holds many renamed files. A restore then takes them back to their old paths."""
