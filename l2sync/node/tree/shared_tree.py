@@ -24,6 +24,7 @@ from l2sync.modtree import (
     finder,
     lingering,
     merge,
+    parent,
     to_entry,
 )
 from l2sync.modtree.attribute_clock import with_attribute_clock
@@ -392,6 +393,8 @@ class SharedTree:
         if old is not None:
             self.delta_bases.note(old)
         self._written(entry)
+        if old is not None and old.lingers and entry.deleted:
+            self.ignored.note_emptied(parent(entry.path))
         return entry
 
     def _is_small(self, entry: Entry, old: Entry | None) -> bool:
