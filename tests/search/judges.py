@@ -1053,4 +1053,5 @@ class Cost(Judge):
             for path in paths:
                 is_touched = is_copy(path) or not self._touched.isdisjoint((path, *ancestors(path)))
                 fault = f"{host.name} has examined {path}, which nobody has changed"
-                self.check(is_touched or view[path].content in self._written, fault)
+                holds = is_touched or view[path].content in self._written
+                self.check(holds, fault, None if holds else self.by_0_2_0(world.now, host.number))
