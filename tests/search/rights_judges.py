@@ -324,7 +324,11 @@ class Merge(Judge):
                 self.check_all((holds, f"{path or '.'} {fault}", doubt or excuse) for holds, fault, excuse in cases)
 
     def _is_mixed(self, rivals: list[Act]) -> bool:
-        return any(host.ran(self.world.scenario.release, rivals[0].time) for host in self.world.hosts)
+        """Whether an old agent has run since the first of these acts, or has left the index for its scan."""
+        release, began = self.world.scenario.release, rivals[0].time
+        stops = (one for one in self.world.troubles if one.kind == "down" and one.lasted_until(began))
+        is_upgrading = any(stop.host.ran(release, stop.start) for stop in stops)
+        return is_upgrading or any(host.ran(release, began) for host in self.world.hosts)
 
     def _of_whole_versions(self, state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
         """Beside an old agent, a presumed act or a new disk, one side's rights may win, and an edit be a copy."""
