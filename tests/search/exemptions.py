@@ -42,7 +42,7 @@ class Exemption(Enum):
         "Until its first merge it exchanges no changes, and in that merge the members' versions win.",
     )
     UNINDEXED = (
-        "a new file that the index could not record is deleted before the tree resumes",
+        "the index could not record a file's arrival",
         "A file too many comes back, and no content is lost.",
     )
     LOCK_FORGOTTEN = (

@@ -271,6 +271,8 @@ class Outcome(Judge):
                 doubts.append(Exemption.AMBIGUOUS)
             if not acts and self._is_restricted_by_0_3_0(path, state):
                 doubts.append(Exemption.OF_0_3_0)
+            if all(replacers) and any(map(self._met_a_reissue, acts)):
+                doubts.append(Exemption.UNINDEXED)
             if any(map(self.record.may_return, acts)):
                 doubts.append(Exemption.SET_BACK)
             if self._was_changed_while_kept(path, state):
@@ -289,6 +291,15 @@ class Outcome(Judge):
         openings = (act for above in ancestors(path) for act in self.record.by_path[above] if act.is_of_rights)
         is_private = any(state.mode == act.after.mode & 0o700 and state.uid == act.after.uid for act in writes)
         return is_private and any(opening.is_concurrent(act) for opening in openings for act in writes)
+
+    def _met_a_reissue(self, act: Act) -> bool:
+        """Whether a write has replaced a host's own change just as that host lost a peer, or stopped."""
+        for rival in filter(act.is_concurrent, self.record.by_path[act.path]):
+            arrival = self.world.first_arrivals.get((self.world.hosts[rival.host], act))
+            stops = (trouble.start for trouble in self.world.troubles if trouble.kind == "down")
+            if arrival is not None and any(abs(stop - arrival) < SECOND // 4 for stop in stops):
+                return True
+        return False
 
     def _stands(self, act: Act) -> bool:
         return not (act in self.record.restored or act in self.record.presumed or self.record.is_destroyed(act))
