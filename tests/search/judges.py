@@ -70,6 +70,14 @@ class Judge:
         times = [act.time for act in near if act.after is None and not act.moved]
         return len(times) >= MASS and (self.world.now - times[-1] < HOLDING or self.world.has_held(host, time))
 
+    def by_lapsed_deletion(self, path: str, state: State) -> Exemption | None:
+        """The exemption for a directory that is back as it was before a mass deletion, for a change in it."""
+        inside = [act for act in self.record.acts if path in ancestors(act.path)]
+        for deletion in (act for act in self.record.by_path[path] if act.after is None and act.before == state):
+            if self._mass_deleted(deletion.host, deletion.time) and any(map(deletion.is_concurrent, inside)):
+                return Exemption.LAPSED
+        return None
+
     def holds_rights(self, host: int, file: Act) -> bool:
         """Whether a host may hold a mass deletion, and with it what its user has made of a directory above a file."""
         above = (act for path in ancestors(file.path) for act in self.record.by_path[path] if act.host == host)

@@ -215,6 +215,7 @@ class Access(Judge):
                 if after.kind == "dir" and len({act.after.rights for act in acts}) > 1:
                     doubt = doubt or self.by_0_2_0_at(self.world.began, path)  # a new time beats new attributes
                     doubt = doubt or (self._by_lost_state(after, acts, current) if refused else None)
+                    doubt = doubt or (self.by_lapsed_deletion(path, after) if refused else None)
                 is_rejoining = refused and all(_precedes_rejoin(self.world, act) for act in current)
                 doubt = doubt or (Exemption.NOT_JOINED if is_rejoining else None)
                 doubt = doubt or (self._by_rollback(host, after, acts) if refused else None)
