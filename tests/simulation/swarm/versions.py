@@ -41,10 +41,12 @@ class VersionLog:
             versions[entry] = host
 
     def _note_chmod(self, old: Entry, new: Entry) -> None:
-        """A write that repeats a chmod under a new dot is one too."""
+        """A write that repeats a chmod under a new dot is one too, unless it repeats the content's write as well."""
+        replica, count = content = self.chmods.get(old.dot, old.dot)
         is_kept = new.kind is Kind.FILE and new.same_content(old) and new.mtime_ns == old.mtime_ns
+        is_kept &= new.version.counter(replica) >= count
         if is_kept and not new.found and (new.mode != old.mode or old.dot in self.chmods):
-            self.chmods[new.dot] = self.chmods.get(old.dot, old.dot)
+            self.chmods[new.dot] = content
 
     def drop(self, path: TreePath, remaining: Iterable[Index], author: int | None = None) -> None:
         """Note that a path's versions are dropped if no ``remaining`` index includes them; ``author``: only his."""
