@@ -91,6 +91,12 @@ def test_a_write_that_loses_to_a_deletion_brings_no_held_directory_back():
     assert told(make(1048400138)) is None
 
 
+@pytest.mark.deep
+@pytest.mark.slow
+def test_a_held_deletion_that_has_lost_takes_no_version_back():
+    assert told(make(797771872)) is None
+
+
 @pytest.mark.seeds(quick=1, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"

@@ -235,6 +235,9 @@ class Ledger:
         self.silent.discard(entry)
         if before is None:
             return
+        stands = host.store.index.get(entry.path)
+        if entry.deleted and stands is not None and not stands.deleted and stands.version.covers(before.version):
+            return  # a held deletion that has lost is written together with the winner
         is_own_write = entry.dot != before.dot and lineage(entry.dot[0]) == own
         if is_silent and before.look() == entry.look():
             if is_own_write and lineage(before.dot[0]) == own:
