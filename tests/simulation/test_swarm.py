@@ -97,6 +97,18 @@ def test_a_held_deletion_that_has_lost_takes_no_version_back():
     assert told(make(797771872)) is None
 
 
+@pytest.mark.deep
+@pytest.mark.slow
+def test_a_standing_directory_may_come_with_an_older_change_in_it():
+    assert told(make(797771974)) is None
+
+
+@pytest.mark.deep
+@pytest.mark.slow
+def test_a_directory_that_is_made_anew_beside_a_file_may_have_the_former_rights():
+    assert told(make(270105100)) is None
+
+
 @pytest.mark.seeds(quick=1, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"

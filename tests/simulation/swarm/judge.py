@@ -353,9 +353,17 @@ def _merged_mode(world: World, stands: Entry, wanted: Entry, written: list[Entry
     A bit may go if such a version lacks it, and come if one has it.
     """
     others = _concurrent(wanted, written) + (_originals(world, wanted.path) if is_copy(wanted) else [])
+    others += _replaced_by_files(wanted, written)
     deniable = reduce(or_, (~one.mode & 0o7777 for one in others), _withheld(world, stands))
     grantable = reduce(or_, (one.mode for one in others if not one.deleted), 0)
     return wanted.mode & ~(deniable & ~stands.mode) | grantable & stands.mode
+
+
+def _replaced_by_files(wanted: Entry, written: list[Entry]) -> list[Entry]:
+    """The directories that a file has replaced concurrently with a wanted one. One may linger with its rights."""
+    files = [one for one in written if one.kind in (Kind.FILE, Kind.LINK) and not _saw(wanted, one)]
+    directories = (one for one in written if one.kind is wanted.kind is Kind.DIR and not one.found)
+    return [directory for directory in directories if any(_saw(file, directory) for file in files)]
 
 
 def _originals(world: World, copy: TreePath) -> list[Entry]:
