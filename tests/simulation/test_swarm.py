@@ -99,7 +99,7 @@ def test_a_held_deletion_that_has_lost_takes_no_version_back():
 
 @pytest.mark.deep
 @pytest.mark.slow
-def test_a_standing_directory_may_come_with_an_older_change_in_it():
+def test_a_directory_may_come_with_an_older_change_in_it():
     assert told(make(797771974)) is None
 
 

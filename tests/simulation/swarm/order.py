@@ -69,7 +69,7 @@ class OrderJudge:
             origin, files = self._older.get(pointer.dot, (host, ()))
             if origin is host or ".conflict-" in repr(pointer.path) or _closes_first(host, event, pointer):
                 continue
-            if _only_protects(host, event, pointer):
+            if _only_protects(host, event, pointer) or _holds_older_change(host, event, pointer):
                 continue
             for file in files:
                 if self._undisturbed(origin, file) and self._is_missing(host, file.path) and self._takes(host, file):
@@ -116,6 +116,14 @@ def _only_protects(host: Host, event: api.Committed, pointer: Entry) -> bool:
         return False
     rights = {(one.kind, one.mode, one.uid, one.gid, one.xattrs) for one in (before, pointer)}
     return len(rights) == 1 and any(pointer.path in ancestors(one.path) for one in batch.entries if not one.is_pointer)
+
+
+def _holds_older_change(host: Host, event: api.Committed, pointer: Entry) -> bool:
+    """Whether a directory has come with an older change in it (docs/limits.md, "Directories")."""
+    if (batch := host.node.incoming_batches.batches.get(event.key)) is None or pointer.kind is not Kind.DIR:
+        return False
+    below = (entry for entry in batch.entries if pointer.path in ancestors(entry.path))
+    return any(not entry.deleted and _is_older(entry, pointer) for entry in below)
 
 
 def _is_older(file: Entry, pointer: Entry) -> bool:
