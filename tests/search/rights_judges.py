@@ -220,6 +220,8 @@ class Access(Judge):
                 doubt = doubt or (Exemption.NOT_JOINED if is_rejoining else None)
                 doubt = doubt or (self._by_rollback(host, after, acts) if refused else None)
                 self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
+                for act in acts if refused and doubt == Exemption.OF_0_3_0 else ():
+                    self.record.withheld[act].append(after)  # a new host repeats it
 
     def _by_rollback(self, host: Host, state: State, acts: list[Act]) -> Exemption | None:
         """The exemption for former rights that a joining host gets from one whose disk was just set back."""
