@@ -350,6 +350,7 @@ class Faults:
         with self._world.trouble(self._host, "full"):
             self._host.full, self._host.tight_since = True, self._world.now
             self._disk.set_free(0, op.n)
+            self._world.space.tightness_begins(self._host)
             await trio.sleep(op.ms / 1000)
             if self._host.tight_since is not None:
                 self._world.space.tightness_ends(self._host)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from l2sync.node.queries.status_builder import MAX_NAMED
 from l2sync.schema.status import Status
 
-from .disk import is_stashed, original_name
+from .disk import PRIVATE, is_stashed, original_name
 from .exemptions import Exemption
 from .judges import SMALL, Judge
 from .kernel import SECOND
@@ -87,9 +87,23 @@ class Space(Judge):
     name = "space"
     _LIMIT = 15 * SECOND
 
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._free: dict[Host, int] = {}
+        """The free bytes after each host's last job."""
+        self._reserved: dict[Host, int] = {}
+        """The bytes that each host may have reserved, and not allocated, when its space was taken."""
+
+    def tightness_begins(self, host: Host) -> None:
+        announced = (act for act in self._awaited(host) if act.time <= self.world.last_change_frame_at)
+        staged = (path.lstat().st_blocks * 512 for path in (host.disk.root / PRIVATE / "staging").rglob("*"))
+        self._reserved[host] = sum(act.after.size for act in announced) - sum(staged)
+        self._free[host] = _free_bytes(host)
+
     def job_done(self, host: Host) -> None:
-        if host.tight_since is not None:
-            self._check_room(host, os.statvfs(host.disk.root).f_bavail > 0)
+        if host.tight_since is not None and (free := _free_bytes(host)) != self._free[host]:
+            self._check_room(host, free > 0)
+            self._free[host] = free
 
     def ran_out(self, host: Host) -> None:
         """An agent has logged ENOSPC."""
@@ -98,17 +112,16 @@ class Space(Judge):
 
     def _check_room(self, host: Host, holds: bool) -> None:
         if not self._has_written(host):
-            since = host.tight_since or 0
-            earlier = (act for act in self.record.acts if act.time < since and act.after and act.host != host.number)
-            is_admitted = any(not self.world.had_before(host, act, since) for act in earlier if act.after.size >= SMALL)
-            doubt = Exemption.SPACE_TAKEN if is_admitted else None
-            if host.runs_0_2_0 and self._awaits_large_file(host):  # it reserves no space
+            free = self._free[host]
+            doubt = Exemption.SPACE_TAKEN if self._reserved[host] >= max(free, SMALL) else None
+            if host.runs_0_2_0 and sum(act.after.size for act in self._awaited(host)) >= free:  # it reserves no space
                 doubt = Exemption.OF_0_2_0
             self.check(holds, f"{host.name} has filled its disk", doubt)
 
-    def _awaits_large_file(self, host: Host) -> bool:
+    def _awaited(self, host: Host) -> list[Act]:
+        """The other hosts' large files that a host lacked when its space was taken."""
         large = (act for act in self.record.acts if act.after and act.after.size >= SMALL and act.host != host.number)
-        return any(not self.world.had_before(host, act, host.tight_since or 0) for act in large)
+        return [act for act in large if not self.world.had_before(host, act, host.tight_since or 0)]
 
     def _has_written(self, host: Host) -> bool:
         """Whether a user has taken space, on which the agent may have counted."""
@@ -126,6 +139,11 @@ class Space(Judge):
                 if any(world.has_held(one.number, since) for one in world.hosts):
                     doubt = Exemption.HELD
                 self.check(not self.record.is_behind(host.number, act), f"{host.name} still lacks {act}", doubt)
+
+
+def _free_bytes(host: Host) -> int:
+    status = os.statvfs(host.disk.root)
+    return status.f_bavail * status.f_frsize
 
 
 class Mounts(Judge):

@@ -112,6 +112,7 @@ class World:
         self.serials = count(1)
         self.key_file = home / "cluster.key"
         write_key(self.key_file)
+        self.last_change_frame_at = 0
         self._change_frames, self._waiting = 0, trio.lowlevel.ParkingLot()
         self._trace = hashlib.sha256()
         self._arrivals: dict[tuple[Host, Act], int] = {}
@@ -176,7 +177,7 @@ class World:
         self.frames.append(payload)
         self._wire.frame_sent(payload)
         if payload[3] in _OF_CHANGES:
-            self._change_frames += 1
+            self._change_frames, self.last_change_frame_at = self._change_frames + 1, self.now
             self._waiting.unpark_all()
 
     async def wait_for_frames(self, count: int) -> None:
