@@ -143,7 +143,8 @@ class Moves(Judge):
             aside = [after for path, _, after in changes if path.startswith(f"{PRIVATE}/aside/")]
             removed = {path: file for path, file in removed.items() if not any(same_content(file, x) for x in aside)}
         for old in arrived:
-            if (new := self._new_names.get(old)) and same_content(removed.get(old.path), old.before):
+            new = self._new_names.get(old)
+            if new and same_content(removed.get(old.path), old.before) and not self._is_removed_too(old):
                 is_there = not self.record.is_behind(host.number, new) or self.record.disks[host.number].holds(new)
                 self.check(is_there, f"{host.name} has removed {old.path} before {new}", self._doubt(old, new))
 
@@ -157,9 +158,14 @@ class Moves(Judge):
                 fault = f"{host.name} has got {act} {(time_ns - ended) / SECOND:.1f} s after the outage"
                 self.check(time_ns < max(ended, self.record.acts[-1].time) + HEALING, fault)
 
+    def _is_removed_too(self, old: Act) -> bool:
+        """Whether another act has removed an old name as well. Its removal needs no new name."""
+        return any(
+            act.after is None and act is not old and not old.follows(act) for act in self.record.by_path[old.path]
+        )
+
     def _doubt(self, old: Act, new: Act) -> Exemption | None:
-        removals = (act for act in self.record.by_path[old.path] if act.after is None)
-        others = (*removals, *(act for act in self.record.by_path[new.path] if not act.is_of_rights))
+        others = (act for act in self.record.by_path[new.path] if not act.is_of_rights)
         above = (act for path in ancestors(new.path) for act in self.record.by_path[path] if act.after is None)
         if any(not new.follows(act) and act.time != new.time for act in (*others, *above)):
             return Exemption.AMBIGUOUS
