@@ -311,6 +311,8 @@ class Merge(Judge):
                 continue
             others = [act for act in rivals if not act.is_of_rights]
             if base.after.kind == "file" and others and all(act.after is None for act in others):
+                if all(map(self.record.is_destroyed, others)):
+                    continue  # no host knows of them, so nothing is merged
                 doubt = self._doubt(path, acts) or (self._of_mass_deletion(others) if path in view else None)
                 if path in view and self._is_mixed(rivals):
                     # An old agent takes a change of rights for an edit.
