@@ -183,7 +183,10 @@ class Loss(Judge):
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
                 if not survives and self.record.void.get(act) in (Exemption.UNDONE, Exemption.DESTROYED):
                     survives = act.moved and act.after in self.record.disks[0].view.values()  # at its old path
-                self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
+                doubt = self.record.perished.get(act) or self._swept(act)
+                if self.world.scenario.versions_kib and self.record.void.get(act) == Exemption.UNDONE:
+                    doubt = Exemption.UNDONE  # `keep_versions_size` may have dropped its kept version
+                self.check(survives, f"{act} is lost", doubt)
 
     def _is_of_a_synced_link(self, act: Act) -> bool:
         """Whether a write through a replaced file's mount has also reached a name in the tree. It is judged there."""
