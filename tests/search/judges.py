@@ -863,8 +863,8 @@ class Progress(Judge):
     def _doubt(self, act: Act, other: Host) -> Exemption | None:
         pair = self.world.hosts[act.host], other
         since = self.world.now - self._CATCHING_UP
-        if any(one.joining and (one.joined_at is None or one.joined_at > since) for one in pair):
-            return Exemption.NOT_JOINED
+        if all(host.joining and (host.joined_at is None or host.joined_at > since) for host in pair):
+            return Exemption.NOT_JOINED  # neither has a member to join
         deletions = sum(one.host == act.host and one.after is None for one in self.record.acts)
         is_waiting = pair[0] in self.world.in_grace and deletions >= MASS
         was_held = any(one.in_doubt and self.world.has_held(one.number, since) for one in pair)
