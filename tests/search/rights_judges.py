@@ -331,7 +331,7 @@ class Merge(Judge):
     def _is_mixed(self, rivals: list[Act]) -> bool:
         """Whether an old agent has run since the first of these acts, or has left the index for its scan."""
         release, began = self.world.scenario.release, rivals[0].time
-        stops = (one for one in self.world.troubles if one.kind == "down" and one.lasted_until(began))
+        stops = (trouble for trouble in self.world.troubles if trouble.kind == "down" and trouble.lasted_until(began))
         is_upgrading = any(stop.host.ran(release, stop.start) for stop in stops)
         return is_upgrading or any(host.ran(release, began) for host in self.world.hosts)
 
@@ -625,9 +625,8 @@ class Disclosure(Judge):
     def _last_new(self, writes: list[Act]) -> int:
         """When a host of these acts was last replaced by a new one."""
         hosts = {self.world.hosts[write.host] for write in writes}
-        return max(
-            (one.start for one in self.world.troubles if one.host in hosts and one.kind == "replaced"), default=0
-        )
+        own = (trouble for trouble in self.world.troubles if trouble.host in hosts)
+        return max((trouble.start for trouble in own if trouble.kind == "replaced"), default=0)
 
     def _both_take_effect(self, host: Host, path: str) -> bool:
         """That doesn't hold for a directory that two hosts have made."""

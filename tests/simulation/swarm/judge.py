@@ -361,8 +361,8 @@ def _merged_mode(world: World, stands: Entry, wanted: Entry, written: list[Entry
 
 def _replaced_by_files(wanted: Entry, written: list[Entry]) -> list[Entry]:
     """The directories that a file has replaced concurrently with a wanted one. One may linger with its rights."""
-    files = [one for one in written if one.kind in (Kind.FILE, Kind.LINK) and not _saw(wanted, one)]
-    directories = (one for one in written if one.kind is wanted.kind is Kind.DIR and not one.found)
+    files = [entry for entry in written if entry.kind in (Kind.FILE, Kind.LINK) and not _saw(wanted, entry)]
+    directories = (entry for entry in written if entry.kind is wanted.kind is Kind.DIR and not entry.found)
     return [directory for directory in directories if any(_saw(file, directory) for file in files)]
 
 
