@@ -70,6 +70,15 @@ class Judge:
         times = [act.time for act in near if act.after is None and not act.moved]
         return len(times) >= MASS and (self.world.now - times[-1] < HOLDING or self.world.has_held(host, time))
 
+    def by_restriction(self, path: str, state: State) -> Exemption | None:
+        """The exemption for a file that 0.3.0 may have left to its owner, on all hosts (docs/upgrade.md)."""
+        world = self.world
+        if not any(host.ran(Release.V0_3_0, world.began) for host in world.hosts) or state.kind == "dir":
+            return None
+        acts = (act for place in (path, *ancestors(path)) for act in self.record.by_path[place])
+        is_changed = any(act.is_of_rights and act.time >= world.began for act in acts)
+        return Exemption.OF_0_3_0 if is_changed and not state.mode & 0o077 and not state.acl else None
+
     def by_lapsed_deletion(self, path: str, state: State) -> Exemption | None:
         """The exemption for a directory that is back as it was before a mass deletion, for a change in it."""
         inside = [act for act in self.record.acts if path in ancestors(act.path)]
@@ -280,8 +289,8 @@ class Outcome(Judge):
             twins = permutations(acts, 2) if all(replacers) else ()
             if any(self._may_be_mistaken(act, twin) or self._is_deleted_twice(act, twin) for act, twin in twins):
                 doubts.append(Exemption.AMBIGUOUS)
-            if not acts and self._is_restricted_by_0_3_0(path, state):
-                doubts.append(Exemption.OF_0_3_0)
+            if all(replacers):
+                doubts.append(self.by_restriction(path, state))
             if all(replacers) and any(map(self._met_a_reissue, acts)):
                 doubts.append(Exemption.UNINDEXED)
             if any(map(self.record.may_return, acts)):
@@ -293,15 +302,6 @@ class Outcome(Judge):
                 doubts.append(Exemption.CHANGED_IN_PRIVATE)
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
-
-    def _is_restricted_by_0_3_0(self, path: str, state: State) -> bool:
-        """Whether a file that was written beside an opening is left to its owner, as docs/upgrade.md describes."""
-        if not any(host.ran(Release.V0_3_0, self.world.began) for host in self.world.hosts):
-            return False
-        writes = [act for act in self.record.by_path[path] if same_content(act.after, state)]
-        openings = (act for above in ancestors(path) for act in self.record.by_path[above] if act.is_of_rights)
-        is_private = any(state.mode == act.after.mode & 0o700 and state.uid == act.after.uid for act in writes)
-        return is_private and any(opening.is_concurrent(act) for opening in openings for act in writes)
 
     def _met_a_reissue(self, act: Act) -> bool:
         """Whether a write has replaced a host's own change just as that host lost a peer, or stopped."""
@@ -578,6 +578,8 @@ class TrueWords(Judge):
         twins = (one for one in self.record.by_path[act.path] if one.is_concurrent(act) and one.after == standing)
         if act.after is None and standing is not None and standing.kind == "dir" and any(twins):
             return Exemption.AMBIGUOUS
+        if act.is_of_rights and standing is not None and (restricted := self.by_restriction(act.path, standing)):
+            return restricted
         inside = (one for one in self.record.acts if one.host == other.number and act.path in ancestors(one.path))
         if act.after is not None and act.after.kind == "dir" and any(map(act.is_concurrent, inside)):
             # 0.2.0 confirms a batch although it has left out a directory that was changed meanwhile.

@@ -218,7 +218,8 @@ class Access(Judge):
                     doubt = doubt or (self.by_lapsed_deletion(path, after) if refused else None)
                 is_rejoining = refused and all(_precedes_rejoin(self.world, act) for act in current)
                 doubt = doubt or (Exemption.NOT_JOINED if is_rejoining else None)
-                doubt = doubt or (self._by_rollback(host, after, acts) if refused else None)
+                if refused:
+                    doubt = doubt or self._by_rollback(host, after, acts) or self.by_restriction(path, after)
                 self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
                 for act in acts if refused and doubt == Exemption.OF_0_3_0 else ():
                     self.record.withheld[act].append(after)  # a new host repeats it
