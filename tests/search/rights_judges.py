@@ -344,7 +344,8 @@ class Merge(Judge):
         doubt = self.by_0_2_0_at(base.time, base.path) if is_set_back else None  # a new time beats new attributes
         yield holds, f"is {state}, which has the rights of neither side", doubt
         for edit in _heads([act for act in rivals if not act.is_of_rights]) if base.after.kind == "file" else ():
-            yield self.record.disks[0].holds(edit), f"has lost {edit}", None
+            is_resolved = any(is_copy(act.path) and same_content(act.before, edit.after) for act in self.record.acts)
+            yield is_resolved or self.record.disks[0].holds(edit), f"has lost {edit}", None
 
     def _of_firm_changes(self, path: str, state: State) -> Case:
         """A change that is set back, or a joining host's, may be dropped. None returns that a firm one has replaced."""
