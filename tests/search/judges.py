@@ -304,11 +304,12 @@ class Outcome(Judge):
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
     def _met_a_reissue(self, act: Act) -> bool:
-        """Whether a write has replaced a host's own change just as that host lost a peer, or stopped."""
+        """Whether a write has replaced a host's unsent change just as that host lost a peer, or stopped."""
         for rival in filter(act.is_concurrent, self.record.by_path[act.path]):
             arrival = self.world.first_arrivals.get((self.world.hosts[rival.host], act))
             stops = (trouble.start for trouble in self.world.troubles if trouble.kind == "down")
-            if arrival is not None and any(abs(stop - arrival) < SECOND // 4 for stop in stops):
+            is_unsent = arrival is not None and not self.world.was_everywhere(rival, arrival)
+            if is_unsent and any(abs(stop - arrival) < SECOND // 4 for stop in stops):
                 return True
         return False
 
@@ -667,7 +668,12 @@ class Holds(Judge):
 
     def _by_lost_history(self, host: Host) -> Exemption | None:
         """The exemption for a host in doubt, or one whose new inodes no scan could index. Those show its renames."""
-        is_unindexed = all(self.world.troubled(host, 0, kind) for kind in ("replaced", "names"))
+        own = [trouble for trouble in self.world.troubles if trouble.host is host]
+        replaced = [trouble.start for trouble in own if trouble.kind == "replaced"]
+        outages = (trouble for trouble in own if trouble.kind == "names")
+        is_unindexed = any(
+            outage.start <= time and outage.lasted_until(time) for outage in outages for time in replaced
+        )
         return Exemption.NO_HISTORY if host.in_doubt or is_unindexed else None
 
     def _misread_swap(self, host: Host) -> Exemption | None:

@@ -624,11 +624,10 @@ class Disclosure(Judge):
         """Whether a host had joined before it got an act. Until then, no other host could know its files."""
         return host.joined_at is not None and not self.world.had_before(host, act, host.joined_at + 1)
 
-    def _last_new(self, writes: list[Act]) -> int:
-        """When a host of these acts was last replaced by a new one."""
-        hosts = {self.world.hosts[write.host] for write in writes}
-        own = (trouble for trouble in self.world.troubles if trouble.host in hosts)
-        return max((trouble.start for trouble in own if trouble.kind == "replaced"), default=0)
+    def _edits_after(self, write: Act, change: Act) -> bool:
+        """Whether a joining host's user has edited a file that a member wrote after a change, since that host is new."""
+        is_recent = not self.world.troubled(self.world.hosts[write.host], change.time, "replaced")
+        return is_recent and any(write.follows(act) and act.follows(change) for act in self.record.by_path[write.path])
 
     def _both_take_effect(self, host: Host, path: str) -> bool:
         """That doesn't hold for a directory that two hosts have made."""
@@ -643,12 +642,9 @@ class Disclosure(Judge):
         is_published = any(
             self.world.had_before(host, act, self.world.now) and act.host != host.number for act in writes
         )
-        edited = [act for act in self.record.by_path[path] if any(write.follows(act) for write in writes)]
-        is_published |= any(
-            act.follows(change) and change.time >= self._last_new(writes) for act in edited for change in changed
-        )
         for write in writes if is_joiners and not is_published else ():
-            changed = [act for act in changed if self._comes_after_join(act, self.world.hosts[write.host])]
+            joiner = self.world.hosts[write.host]
+            changed = [act for act in changed if self._comes_after_join(act, joiner) or self._edits_after(write, act)]
         for write in writes:  # what a partial host excludes never reaches it, however old it is
             blind = (act for act in changed if self.world.hosts[act.host].excludes(path))
             late = [act for act in blind if self.world.had_before(host, write, act.time)]
