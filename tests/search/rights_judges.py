@@ -625,7 +625,7 @@ class Disclosure(Judge):
         return host.joined_at is not None and not self.world.had_before(host, act, host.joined_at + 1)
 
     def _edits_after(self, write: Act, change: Act) -> bool:
-        """Whether a joining host's user has edited a file that a member wrote after a change, since that host is new."""
+        """Whether a joiner has edited a file that a member wrote after a change, made since the joiner is new."""
         is_recent = not self.world.troubled(self.world.hosts[write.host], change.time, "replaced")
         return is_recent and any(write.follows(act) and act.follows(change) for act in self.record.by_path[write.path])
 
