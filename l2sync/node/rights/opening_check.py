@@ -125,7 +125,9 @@ class OpeningCheck:
             # A version that the next doesn't cover was provisional, and no node will ever include it.
             if known is not None and (known.theirs is None or not entry.version.covers(known.theirs.version)):
                 known.theirs = entry
-            mine = None if self.shared.may_send(entry.path) else self.shared.tree.get(entry.path)
+            # An entry without a version, as of a peer that is being restored, ends the comparison but can't win.
+            is_unknown = not self.shared.may_send(entry.path) or (self.shared.joining and not entry.version.dots)
+            mine = self.shared.tree.get(entry.path) if is_unknown else None
             if mine is not None and not mine.deleted and not mine.same_content(entry):
                 self.rivals.add(entry.path)
 
