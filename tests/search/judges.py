@@ -216,7 +216,7 @@ class Loss(Judge):
             other.moved for other in removals if same_content(other.before, act.after)
         ):
             survives = any(same_content(state, act.after) for state in self.record.disks[0].view.values())
-            survives = survives or self.record.disks[act.host].holds(act)  # its host may exclude the path
+            survives = survives or any(disk.holds(act) for disk in self.record.disks)  # a host may ignore the path
             self.check(survives, f"{act} is lost after its rename was destroyed", self.record.perished.get(act))
 
     def _is_crowded_out(self, act: Act) -> bool:
