@@ -28,7 +28,7 @@ from .permissions import (
     union,
 )
 from .record import Act, Change, Record, same_content, same_file
-from .releases import Release
+from .releases import COMMITS, Release
 
 if TYPE_CHECKING:
     from .host import Host
@@ -108,7 +108,7 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     """Whether a directory here would show a user's file to others if it took the rights of its replacement.
 
     A third user may write to a directory above, so he may have made the replacement for that purpose (decision 47).
-    0.2.0 reports a ``chown`` as it does a replacement, and so does a host whose disk has been replaced since.
+    Old agents report a ``chown`` as they do a replacement, and so does a host whose disk has been replaced since.
     A host without its state can't tell the cluster's owner from that of a replacement.
     """
     record, view = world.record, world.record.disks[host.number].view
@@ -118,7 +118,7 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     is_unguarded = any(one.uid not in (0, here.uid) or one.mode & 0o022 for one in above)
     theirs = [act for act in record.by_path[path] if act.host != host.number and act.after is not None]
     takeovers = [act for act in theirs if act.after.uid != here.uid and admitted(act.after) - admitted(here)]
-    unproven = {act for act in theirs if world.hosts[act.host].ran(Release.V0_2_0, act.time)}
+    unproven = {act for act in theirs if any(world.hosts[act.host].ran(old, act.time) for old in COMMITS)}
     unproven |= {act for act in theirs if world.troubled(world.hosts[act.host], act.time, "replaced")}
     made = [act for act in theirs if not act.in_place or act in unproven]
     made = [act for act in made if any(_leads_to(act, one) for one in takeovers)]
