@@ -481,7 +481,7 @@ class Order(Judge):
     def _may_lag(self, file: Act, pointer: Act) -> bool:
         """Whether an ordinary write may overtake a file. Small ones go in the order of their scans, unless missed.
 
-        One that was renamed waits for older transfers. A small change is missed whole, or not at all.
+        One that was renamed is a pointer, and waits for older batches. A small change is missed whole, or not at all.
         """
         world = self.world
         if file.after.size >= SMALL or (
@@ -490,7 +490,7 @@ class Order(Judge):
             return True
         is_same_change = file.host == pointer.host and pointer.time - file.time < MS
         is_same_change &= not file.moved or file in world.unwatched
-        return not is_same_change and not world.is_calm(file.time, world.now)
+        return not is_same_change and (file.moved or not world.is_calm(file.time, world.now))
 
     def _doubt(self, host: Host, pointer: Act, file: Act) -> Exemption | None:
         acts = self.record.by_path[pointer.path]
