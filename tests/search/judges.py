@@ -922,11 +922,19 @@ class Together(Judge):
                     doubt = Exemption.MISSED_RENAME
                 if directory in self.world.unwatched and self.is_in_bulk(directory):
                     doubt = Exemption.UNWATCHED
+                if directory in self.world.unwatched and self._has_lost_its_old_name(directory):
+                    doubt = Exemption.UNWATCHED
                 if self._is_made_elsewhere(directory):
                     doubt = Exemption.MADE_ELSEWHERE
                 fault = f"{host.name} has the renamed {directory.path} without {act}"
                 is_passed = may_fail and self.is_listed_as_failing(act)
                 yield is_passed or not self.record.is_behind(host.number, act), fault, doubt
+
+    def _has_lost_its_old_name(self, directory: Act) -> bool:
+        """Whether a user has put something else at a renamed directory's old name. Then a scan sees no rename."""
+        same = (act for act in self.record.acts if (act.host, act.time) == (directory.host, directory.time))
+        old_names = (act for act in same if act.after is None and act.before == directory.after)
+        return any(later.host == directory.host for act in old_names for later in self.record.replacers(act))
 
     def _is_made_elsewhere(self, act: Act) -> bool:
         """Whether another host has made an equal directory, or any in place of a renamed one above."""
