@@ -77,7 +77,9 @@ def _by_accident(judge: Judge, path: str, state: State) -> Exemption | None:
     """The exemption for rights that are no user's wish for a path, and no merge of such."""
     if any(state in host.disk.changed_while_staged for host in judge.world.hosts):
         return Exemption.CHANGED_IN_PRIVATE
-    return Exemption.LINGERS if lingers_for_a_file(judge.record, path, state) else None
+    if lingers_for_a_file(judge.record, path, state):
+        return Exemption.LINGERS
+    return judge.by_restored_directory(path, state)
 
 
 def _precedes_rejoin(world: World, act: Act) -> bool:
