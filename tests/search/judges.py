@@ -79,13 +79,17 @@ class Judge:
         is_changed = any(act.is_of_rights and act.time >= world.began for act in acts)
         return Exemption.OF_0_3_0 if is_changed and not state.mode & 0o077 and not state.acl else None
 
-    def by_restored_directory(self, path: str, state: State) -> Exemption | None:
-        """The exemption for a directory that a restore leaves to root, as it had just got another owner."""
+    def by_restore(self, path: str, state: State) -> Exemption | None:
+        """The exemption for what a restore narrows, as its rights had just changed (docs/limits.md, "Restores")."""
         acts = self.record.by_path[path]
         is_undone = any(act.after is None and self.record.void.get(act) == Exemption.UNDONE for act in acts)
-        chowns = (act for act in acts if act.is_of_rights and act.before.uid != act.after.uid)
-        is_recent = any(act.time >= self.world.began for act in chowns)
-        return Exemption.UNDONE if state == State("dir", "", 0o700, 0, 0, 0) and is_undone and is_recent else None
+        changes = [act for act in acts if act.is_of_rights and act.time >= self.world.began]
+        if state == State("dir", "", 0o700, 0, 0, 0):
+            is_narrowed = any(act.before.uid != act.after.uid for act in changes)
+        else:
+            is_private = state.kind == "file" and not (state.mode & 0o077 or state.acl)
+            is_narrowed = is_private and any(act.before.acl != act.after.acl for act in changes)
+        return Exemption.UNDONE if is_undone and is_narrowed else None
 
     def by_lapsed_deletion(self, path: str, state: State) -> Exemption | None:
         """The exemption for a directory that is back as it was before a mass deletion, for a change in it."""
@@ -298,7 +302,7 @@ class Outcome(Judge):
             if any(self._may_be_mistaken(act, twin) or self._is_deleted_twice(act, twin) for act, twin in twins):
                 doubts.append(Exemption.AMBIGUOUS)
             if all(replacers):
-                doubts.append(self.by_restriction(path, state) or self.by_restored_directory(path, state))
+                doubts.append(self.by_restriction(path, state) or self.by_restore(path, state))
             if all(replacers) and any(map(self._met_a_reissue, acts)):
                 doubts.append(Exemption.UNINDEXED)
             if any(map(self.record.may_return, acts)):

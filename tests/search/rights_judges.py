@@ -79,7 +79,7 @@ def _by_accident(judge: Judge, path: str, state: State) -> Exemption | None:
         return Exemption.CHANGED_IN_PRIVATE
     if lingers_for_a_file(judge.record, path, state):
         return Exemption.LINGERS
-    return judge.by_restored_directory(path, state)
+    return judge.by_restore(path, state)
 
 
 def _precedes_rejoin(world: World, act: Act) -> bool:
