@@ -316,7 +316,10 @@ class Merge(Judge):
             if base.after.kind == "file" and others and all(act.after is None for act in others):
                 if all(map(self.record.is_destroyed, others)):
                     continue  # no host knows of them, so nothing is merged
-                doubt = self._doubt(path, acts) or (self._of_mass_deletion(others) if path in view else None)
+                doubt = self._doubt(path, acts)
+                if path in view and self._is_mass_deletion(others):
+                    self._check_survivor(path, view[path], rivals, doubt)
+                    continue
                 if path in view and self._is_mixed(rivals):
                     # An old agent takes a change of rights for an edit.
                     doubt = doubt or (Exemption.OF_0_2_0 if self.world.scenario.has_0_2_0 else Exemption.OF_0_3_0)
@@ -358,11 +361,18 @@ class Merge(Judge):
         doubt = self.by_0_2_0_at(self.world.began, path) if state.kind == "dir" else None
         return bool(sources) and is_merge(state, sources), f"is {state}, whose rights users have replaced", doubt
 
-    def _of_mass_deletion(self, deletions: list[Act]) -> Exemption | None:
-        """The exemption for deletions that are so many that their host waits before it sends them."""
+    def _is_mass_deletion(self, deletions: list[Act]) -> bool:
+        """Whether deletions are so many that their host waits before it sends them."""
         gone = [act for act in self.record.acts if act.after is None and not act.moved]
         counts = (sum(act.host == one.host and abs(act.time - one.time) < HOLDING for act in gone) for one in deletions)
-        return Exemption.LAPSED if min(counts) >= MASS else None
+        return min(counts) >= MASS
+
+    def _check_survivor(self, path: str, state: State, rivals: list[Act], doubt: Exemption | None) -> None:
+        """A file that outlasts a mass deletion has the rights of the concurrent change."""
+        changes = _heads([act for act in rivals if act.is_of_rights])
+        holds = is_merge(state, [source for act in changes for source in self.record.rights_sources(act)])
+        excuse = None if holds else doubt or _by_accident(self, path, state) or self.by_restriction(path, state)
+        self.check(holds, f"{path} has outlasted its deletion as {state}, without {changes[0]}", excuse)
 
     def _of_content(self, view: View, base: Act, edits: list[Act]) -> Iterator[Case]:
         if edits and not _has_conflict(edits):
