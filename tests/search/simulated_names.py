@@ -144,9 +144,9 @@ class Moves(Judge):
             removed = {path: file for path, file in removed.items() if not any(same_content(file, x) for x in aside)}
         for old in arrived:
             new = self._new_names.get(old)
-            if new and same_content(removed.get(old.path), old.before) and not self._is_removed_too(old):
+            if new and same_content(removed.get(old.path), old.before) and not self._is_removed(old, new):
                 is_there = not self.record.is_behind(host.number, new) or self.record.disks[host.number].holds(new)
-                self.check(is_there, f"{host.name} has removed {old.path} before {new}", self._doubt(old, new))
+                self.check(is_there, f"{host.name} has removed {old.path} before {new}", self._doubt(new))
 
     def converged(self) -> None:
         world = self.world
@@ -158,16 +158,14 @@ class Moves(Judge):
                 fault = f"{host.name} has got {act} {(time_ns - ended) / SECOND:.1f} s after the outage"
                 self.check(time_ns < max(ended, self.record.acts[-1].time) + HEALING, fault)
 
-    def _is_removed_too(self, old: Act) -> bool:
-        """Whether another act has removed an old name as well. Its removal needs no new name."""
-        return any(
-            act.after is None and act is not old and not old.follows(act) for act in self.record.by_path[old.path]
-        )
+    def _is_removed(self, old: Act, new: Act) -> bool:
+        """Whether another act has removed one of the names, or a directory above the new one. Then none need stay."""
+        acts = (act for path in (old.path, new.path, *ancestors(new.path)) for act in self.record.by_path[path])
+        return any(act.after is None and act.time != new.time and not new.follows(act) for act in acts)
 
-    def _doubt(self, old: Act, new: Act) -> Exemption | None:
-        others = (act for act in self.record.by_path[new.path] if not act.is_of_rights)
-        above = (act for path in ancestors(new.path) for act in self.record.by_path[path] if act.after is None)
-        if any(not new.follows(act) and act.time != new.time for act in (*others, *above)):
+    def _doubt(self, new: Act) -> Exemption | None:
+        writes = (act for act in self.record.by_path[new.path] if not act.is_of_rights)
+        if any(not new.follows(act) and act.time != new.time for act in writes):
             return Exemption.AMBIGUOUS
         is_rescanned = self.world.troubled(self.world.hosts[new.host], new.time, "wiped")
         if is_rescanned and self.world.names.excuse(new) and self.is_listed_as_failing(new):
