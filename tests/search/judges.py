@@ -711,7 +711,8 @@ class Holds(Judge):
         copies = {path for path in disk.view if is_stashed(path) and host.disk.is_orphan(path)}
         told = f"{host.name} holds {held.text!r}, with {held.told} sent"
         by_0_2_0 = self.by_0_2_0(self.world.held_since.get(host, self.world.began), host.number)
-        self.check(len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", doubt or by_0_2_0)
+        miscounted = by_0_2_0 if any(act.moved for act in own) else None  # it takes a rename for a deletion
+        self.check(len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", doubt or miscounted)
         resolved = {act.path for act in own if act.after is None and is_stashed(act.path)}
         missing = len({act.path for act in deletions} | copies) + len(resolved)
         faults = {op.do for op in self.world.scenario.operations if op.host == host.number}
