@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 from .acls import GROUP, of_mode
 from .disk import State, View, ancestors, is_copy, is_stashed
 from .exemptions import Exemption
-from .judges import HOLDING, MASS, Case, Judge, lingers_for_a_file
-from .kernel import SECOND
+from .judges import HOLDING, MASS, SMALL, Case, Judge, lingers_for_a_file
+from .kernel import MS, SECOND
 from .permissions import (
     SEARCH,
     admitted,
@@ -575,7 +575,8 @@ class Disclosure(Judge):
 
     def _is_unscanned(self, host: Host, act: Act) -> bool:
         """Whether an act is a host's own, from the last moments, and after its agent's first scan."""
-        is_recent = act.host == host.number and self.world.now - act.time < self._SETTLING
+        hashing = self.world.scenario.hashing_ms * MS if act.after is not None and act.after.size >= SMALL else 0
+        is_recent = act.host == host.number and self.world.now - act.time < self._SETTLING + hashing
         return is_recent and not self.world.troubled(host, act.time, "down")
 
     def _heads_at(self, path: str) -> list[State | None]:
