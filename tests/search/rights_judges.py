@@ -392,10 +392,17 @@ class Merge(Judge):
         return next(filter(None, (*map(self.record.void.get, acts), *inodes)), None)
 
     def _unindexed(self, acts: list[Act]) -> Iterator[Act]:
-        """The changes of rights that may have come before the first scan of a new disk."""
+        """The changes of rights that may have come before the first scan of a new disk, or while the index was full."""
         for one in self.world.troubles:
             own = (act for act in acts if act.is_of_rights and act.host == one.host.number and one.kind == "replaced")
             yield from (act for act in own if 0 <= act.time - one.start < self._FIRST_SCAN)
+        full = {op.host for op in self.world.scenario.operations if op.do == "fill" and op.other}
+        for act in (act for act in acts if act.is_of_rights and act.host in full):
+            outages = (trouble for trouble in self.world.troubles if trouble.host.number == act.host)
+            if any(
+                outage.kind == "full" and outage.start <= act.time <= (outage.end or act.time) for outage in outages
+            ):
+                yield act
 
 
 def _last_conflict(acts: list[Act]) -> tuple[Act | None, list[Act]]:
