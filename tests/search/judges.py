@@ -350,9 +350,15 @@ class Outcome(Judge):
 
     def _doubt(self, replacers: list[Act]) -> Exemption | None:
         reasons = [
-            self.record.void.get(act) or self._has_no_source(act) or self._is_unindexed(act) for act in replacers
+            self.record.void.get(act) or self._has_no_source(act) or self._has_unindexed(act) for act in replacers
         ]
         return reasons[0] if reasons and all(reasons) else None
+
+    def _has_unindexed(self, act: Act) -> Exemption | None:
+        """`_is_unindexed` for a deletion, or for that of a file below it, which brings the directory back."""
+        same = (other for other in self.record.acts if other.host == act.host and abs(other.time - act.time) < SECOND)
+        below = (other for other in same if act.after is None and act.path in ancestors(other.path))
+        return next(filter(None, map(self._is_unindexed, (act, *below))), None)
 
     def _is_unindexed(self, act: Act) -> Exemption | None:
         """The exemption for the deletion of a new file that arrived while the host's index could not be written."""
