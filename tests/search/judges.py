@@ -508,6 +508,7 @@ class Order(Judge):
             return True
         is_same_change = file.host == pointer.host and pointer.time - file.time < MS
         is_same_change &= not file.moved or file in world.unwatched
+        is_same_change &= not (file.moved and world.troubled(world.hosts[file.host], file.time, "down"))
         return not is_same_change and (file.moved or not world.is_calm(file.time, world.now))
 
     def _doubt(self, host: Host, pointer: Act, file: Act) -> Exemption | None:
