@@ -443,12 +443,17 @@ def _denies(act: Act) -> bool:
     return any(name[:2] == "u:" and name not in before and by_groups & ~bits for name, bits in act.after.acl)
 
 
+def _names_others(act: Act) -> bool:
+    """Whether an act adds or removes an ACL entry. That is a change of permissions, whatever the entry grants."""
+    return dict(act.before.acl).keys() != dict(act.after.acl).keys()
+
+
 def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
     for field in ("uid", "gid"):
         setters = [act for act in rivals if getattr(act.before, field) != getattr(act.after, field)]
         wanted = {getattr(act.after, field) for act in _heads(setters) or [base]}
         yield getattr(state, field) in wanted, f"is {state}, and users have given it the {field} {wanted}", None
-    setters = [act for act in rivals if grants(act.before) != grants(act.after) or _denies(act)] or [base]
+    setters = [act for act in rivals if grants(act.before) != grants(act.after) or _names_others(act)] or [base]
     heads, found = _heads(setters), grants(state)
     reclaims = [act for act in rivals if act.after.uid == 0 != act.before.uid]
     if any(act.is_concurrent(head) for act in reclaims for head in heads) and found != grants(heads[0].after):
