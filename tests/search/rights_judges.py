@@ -480,7 +480,11 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
             yield granted[act] <= found, f"is {state}, without the grant of {act}", None
         elif not granted[act].difference(*revoked.values()) <= found:
             common = intersection(head.after for head in heads)
-            yield found <= common, f"is {state}, which has neither the grant of {act} nor only what all grant", None
+            # A merge with a host's own revocation leaves no trace there. Its user's next change may have followed it.
+            hiding = [other for other in setters if revoked[other] and other.is_concurrent(act)]
+            successors = (head for head in heads if head.number > act.number and any(map(head.follows, hiding)))
+            holds = found <= common or any(found == grants(head.after) for head in successors)
+            yield holds, f"is {state}, which has neither the grant of {act} nor only what all grant", None
 
 
 def could_read(record: Record, user: int, path: str, file: State) -> bool:
