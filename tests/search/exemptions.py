@@ -71,7 +71,7 @@ class Exemption(Enum):
         "Only a scan finds such a change, later and without its order.",
     )
     OPEN_FILE = (
-        "a file that is open on the receiver holds up no other path",
+        "a file that is open on the receiver waits, with a rename onto it, and other paths pass it",
         "One open log must not stop all deployments, or keep a whole site closed.",
     )
     FAILING_FILE = (

@@ -283,6 +283,9 @@ class Prompt(Judge):
         waits = host.is_old and any(act.path in (path, *ancestors(path)) for path in was_open)
         is_contested = any(map(act.is_concurrent, self.record.by_path[act.path]))  # it makes a conflict copy then
         doubt = Exemption.OF_0_3_0 if waits or (is_contested and self.world.scenario.released) else None
+        new_names = (other.path for other in self.record.acts if other.moved and act.path in ancestors(other.path))
+        if any(host.last_open.get(path, -1) >= act.time for path in new_names):
+            doubt = Exemption.OPEN_FILE  # the rename waits, and an opening waits for the old name's removal
         return took < self._LIMIT, f"{act} has taken {took / SECOND:.1f} s to {host.name}", doubt
 
     def _is_undisputed(self, act: Act) -> bool:
