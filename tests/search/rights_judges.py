@@ -425,6 +425,13 @@ def _replaces_rights(act: Act) -> bool:
     return not act.in_place and not (act.before and act.after and act.before.rights == act.after.rights)
 
 
+def _is_exchange(act: Act, acts: list[Act]) -> bool:
+    """Whether an act removes a file, or puts one with equal rights in its place, too quickly for a scan between."""
+    removals = (other for other in acts if other.after is None and other.before is not None)
+    pairs = ((old, new) for old in removals for new in acts if new.before is None and new.after and act in (old, new))
+    return any(0 <= new.time - old.time < MS and old.before.rights == new.after.rights for old, new in pairs)
+
+
 def _leads_to(act: Act, later: Act) -> bool:
     return act is later or later.follows(act)
 
@@ -647,8 +654,8 @@ class Disclosure(Judge):
         writes = [act for act in acts if act.after and act.after.secret == state.secret]
         for write in (act for act in writes if not gained <= admitted(act.after)):
             for grant in (act for act in acts if act.is_of_rights and act.is_concurrent(write)):
-                apart = (one for one in acts if _leads_to(one, write) != _leads_to(one, grant))
-                if not any(map(_replaces_rights, apart)):
+                apart = [one for one in acts if _leads_to(one, write) != _leads_to(one, grant)]
+                if not any(_replaces_rights(act) and not _is_exchange(act, apart) for act in apart):
                     return True
         return False
 
