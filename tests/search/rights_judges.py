@@ -119,8 +119,9 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     above = (act.after for one in ancestors(path) for act in record.by_path[one] if act.after is not None)
     is_unguarded = any(one.uid not in (0, here.uid) or one.mode & 0o022 for one in above)
     theirs = [act for act in record.by_path[path] if act.host != host.number and act.after is not None]
-    takeovers = [act for act in theirs if act.after.uid != here.uid and admitted(act.after) - admitted(here)]
     unproven = {act for act in theirs if any(world.hosts[act.host].ran(old, act.time) for old in COMMITS)}
+    takeovers = [act for act in theirs if act.after.uid != here.uid]
+    takeovers = [act for act in takeovers if act in unproven or admitted(act.after) - admitted(here)]
     unproven |= {act for act in theirs if world.troubled(world.hosts[act.host], act.time, "replaced")}
     made = [act for act in theirs if not act.in_place or act in unproven]
     made = [act for act in made if any(_leads_to(act, one) for one in takeovers)]
