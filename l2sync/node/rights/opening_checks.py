@@ -29,7 +29,9 @@ _RETRY = SECOND
 _REPORT_AFTER = 2 * SECOND
 """A directory that has to stay closed for so long (ns) is listed among the failures."""
 _MAX_AGE = 120 * SECOND
-"""An older check (ns) is made anew: the peer may have forgotten a path that differed, or another peer may do better."""
+"""An older check (ns) is made anew: another peer may do better."""
+_MAX_UNHEARD = 30 * SECOND
+"""So is one of this age (ns) that still lacks a path's entry: the peer may have forgotten the path."""
 
 
 class OpeningChecks(Component):
@@ -158,7 +160,7 @@ class OpeningChecks(Component):
             if now >= check.due:
                 get = check.shared.tree.get
                 check.openings = {path: entry for path, entry in check.openings.items() if is_news(get(path), entry)}
-            if not check.openings or now - check.began >= _MAX_AGE or not self._can_ask(check):
+            if not check.openings or _is_outdated(check, now) or not self._can_ask(check):
                 self._checks.remove(check)
                 check.shared.pending.changes += 1
             elif now >= check.due:
@@ -191,6 +193,11 @@ class OpeningChecks(Component):
     def forget(self, shared: SharedTree, now: int) -> None:
         """Drop the checks of a tree."""
         self._checks = [check for check in self._checks if check.shared is not shared]
+
+
+def _is_outdated(check: OpeningCheck, now: int) -> bool:
+    age = now - check.began
+    return age >= _MAX_AGE or (age >= _MAX_UNHEARD and now >= check.due and check.is_listed and bool(check.unheard()))
 
 
 def _verdicts(
