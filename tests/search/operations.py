@@ -398,7 +398,10 @@ class Faults:
             images = disk.take_image(self._disk.root), disk.take_image(self._disk.state)
             knowledge = world.record.disks[host.number].copy()
             replaced = world.record.replaced_unsent(host.number)
-            world.snapshots[host.number] = Snapshot(*images, knowledge, world.unsettled(host), replaced)
+            # A rename onto an equal path shows no difference, but may be unsent all the same.
+            recent = (act for act in knowledge.shown.values() if act.moved and world.now - act.time < SECOND)
+            unsettled = {*world.unsettled(host), *(act.path for act in recent if act.after and act.host == host.number)}
+            world.snapshots[host.number] = Snapshot(*images, knowledge, sorted(unsettled), replaced)
 
     def _replaced(self, knowledge: Knowledge) -> None:
         """Tell the oracle that the tree is another one now."""
