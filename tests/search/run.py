@@ -23,7 +23,7 @@ from l2sync.base.transitions import observed
 from l2sync.schema.status import Status
 
 from . import kernel
-from .disk import ancestors
+from .disk import ancestors, is_copy
 from .exemptions import Exemption
 from .host import Host, current_agent, replace_io
 from .ignoring_hosts import IgnoringWorld
@@ -230,6 +230,7 @@ def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None
     failing = {failure.path for status in filter(None, statuses) for failure in status.trees[0].failing}
     waiting = {path for path in failing if not refused.isdisjoint(ancestors(path))}
     refused |= waiting | failing.intersection(above for path in refused for above in ancestors(path))
+    refused |= {f".l2sync/conflicts/*/{path.rpartition('/')[2]}" for path in waiting if is_copy(path)}
     if refused and world.difference(refused) is None:
         world.excuse_difference(Exemption.PRIVATE_DIRECTORY)
         world.finish()
