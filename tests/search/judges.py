@@ -1023,13 +1023,16 @@ class Wire(Judge):
     name = "wire"
     _REPEATS = 20
     """How often comparisons may bring a file again that a host can't take yet."""
+    _RETRANSMISSION = 100 * MS
+    """An earlier request after a lost list may be another receiver's."""
     _MEETING, _MAX_PUSHED = 3 * SECOND, 1 << 20
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self._sent = self._lost = self._unlisted = 0
         self._awaits_list = False
-        """Whether a receiver has lost a lock or an updtree, and no host has asked for content since."""
+        """Whether a receiver has lost a lock or an updtree, and may not have asked for content since."""
+        self._list_lost_at = 0
         self._datagrams: set[int] = set()
         """The hashes of the data frames that were sent over UDP."""
 
@@ -1043,8 +1046,8 @@ class Wire(Judge):
     def frame_sent(self, payload: bytes) -> None:
         kind, lost = payload[3] & ~MORE_FOLLOWS, self.world.switch.segment.counters["lost"]
         if kind in (Kind.LOCK, Kind.UPDTREE) and lost > self._lost:
-            self._awaits_list = True
-        elif kind == Kind.WANT:
+            self._awaits_list, self._list_lost_at = True, self.world.now
+        elif kind == Kind.WANT and self.world.now - self._list_lost_at > self._RETRANSMISSION:
             self._awaits_list = False
         self._lost = lost
         if (
