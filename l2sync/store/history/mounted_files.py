@@ -89,6 +89,8 @@ class MountedFiles:
         self._mounted: dict[int, _Mounted] = {}
         """By the mount's id."""
         self._table: tuple[BindMount, ...] | None = None
+        self._unindexed: set[TreePath] = set()
+        """The sources of the table's mounts that the index lacked. A scan may have found them since."""
         self._sources = WeakKeyDictionary[System, tuple[bytes, bytes]]()
         self._has_holders = WeakKeyDictionary[System, bool]()
 
@@ -186,8 +188,10 @@ class MountedFiles:
                 if system not in self._sources:
                     self._sources[system] = source_of(system.fd)
             devices = {device for device, _ in self._sources.values()}
-            if (table := bind_mounts.read(devices, again, fully)) is self._table:
+            table = bind_mounts.read(devices, again, fully)
+            if table is self._table and not (self._unindexed and self._index.rows(self._unindexed)):
                 return
+            self._unindexed = set()
             new = {mount.pid for mount, _, _ in self._own(beneath, table) if mount.id not in self._mounted}
             table = self._table = bind_mounts.read(devices, new) if new and not fully else table
             found = (self._resolve(mount, top, rest, directories) for mount, top, rest in self._own(beneath, table))
@@ -214,7 +218,10 @@ class MountedFiles:
                 return known._replace(mount=mount, is_replaced=True)
             if rest.startswith(VERSIONS + b"/"):
                 return _Mounted(mount, parent(tree_path(rest[len(VERSIONS) + 1 :])), None, is_replaced=True)
-            if is_private or self._index.row(path := tree_path(top + rest)) is None:
+            if is_private:
+                return None
+            if self._index.row(path := tree_path(top + rest)) is None:
+                self._unindexed.add(path)
                 return None
             if mount.deleted:
                 return _Mounted(mount, path, None, is_replaced=True)
