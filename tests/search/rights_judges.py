@@ -248,8 +248,8 @@ class Access(Judge):
 
     def _was_sent(self, act: Act) -> bool:
         """If not, a removal may have hidden it from all scans, and a directory that comes back lacks it."""
-        is_removed = any(one.after is None or one.after.kind != "dir" for one in self.record.replacers(act))
-        return act.after.kind != "dir" or not is_removed or self.world.was_everywhere(act, self.world.now)
+        removals = (other for other in self.record.replacers(act) if other.after is None or other.after.kind != "dir")
+        return act.after.kind != "dir" or all(self.world.was_everywhere(act, removal.time) for removal in removals)
 
 
 class Prompt(Judge):
