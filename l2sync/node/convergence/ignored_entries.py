@@ -28,6 +28,7 @@ class IgnoredEntries(Component):
         """A scan has read the rules, or a commit has met ignored files in a deleted directory."""
         if isinstance(event, RulesInForce) and shared.ignored.set_rules(event.rules):
             shared.changed_at = now
+            shared.pending.changes += 1
         elif isinstance(event, Committed) and event.leftovers:
             self._leftovers[shared].update(event.leftovers)
 

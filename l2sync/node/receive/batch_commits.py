@@ -31,7 +31,7 @@ from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .next_commit import NextCommit, plan_batch, plan_pending
 from .receive_budget import ReceiveBudget
-from .retries import drop_abandoned, drop_lost, drop_replayed, note_outcomes, request, request_due
+from .retries import drop_abandoned, drop_ignored, drop_lost, drop_replayed, note_outcomes, request, request_due
 from .staging_requests import StagingRequests
 
 _MAX_REPORTED = 50
@@ -156,6 +156,7 @@ class BatchCommits:
                 return
 
     def _commit_pending(self, shared: SharedTree, now: int) -> None:
+        drop_ignored(shared)
         drop_replayed(self.ctx, shared)
         last = self._last_plans[shared]
         last.inputs = _inputs(shared)

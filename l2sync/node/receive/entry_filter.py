@@ -35,7 +35,7 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
     entries = batch.entries.unpacking_at(shared.pending.by_path)
     if exclude := shared.setup.exclude:
         entries = entries.select([not exclude(path) for path in entries.paths])
-    entries = _without_ignored(ctx, shared, entries)
+    entries = shared.ignored.without_ignored(entries, ctx.name)
     if shared.stale_rejoin is not None or shared.receives_only:
         entries = entries.unpacking()
     entries = compare_with(shared.tree, entries).without_stale().entries
@@ -49,15 +49,6 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
     batch.has_pointers = any(entry.is_pointer for entry in news.exceptions)
     batch.unstaged = _sure_to_wait(ctx, batch, news, now)
     batch.relevant = news.without(batch.unstaged)
-
-
-def _without_ignored(ctx: Context, shared: SharedTree, entries: PackedEntries) -> PackedEntries:
-    taken = shared.ignored.without_ignored(entries, ctx.name)
-    if taken is not entries and shared.pending:  # they may have waited before they were ignored
-        for path in set(entries.paths).difference(taken.paths):
-            for record in shared.pending.at(path):
-                shared.pending.remove(record)
-    return taken
 
 
 def _sure_to_wait(

@@ -158,6 +158,15 @@ def drop_abandoned(shared: SharedTree, now: int) -> None:
     _drop(shared, [record for record in failed if now - record.source.arrived_at > _LIFETIME], now)
 
 
+def drop_ignored(shared: SharedTree) -> None:
+    """Forget the waiting records that a rule has come to cover. No peer need send them again."""
+    pending, ignored = shared.pending, shared.ignored
+    for path in ignored.rules.candidates(list(pending.by_path)) if ignored.rules else ():
+        for record in pending.at(path):
+            if record.wait is not None and ignored.ignores(record.entry):
+                pending.remove(record)
+
+
 def drop_replayed(ctx: Context, shared: SharedTree) -> None:
     """Drop what came too early from a peer with which this node has caught up since, if the tree has that version.
 

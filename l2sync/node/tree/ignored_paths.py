@@ -115,14 +115,16 @@ class IgnoredPaths:
         if not (candidates := self.rules.candidates(entries.paths)):
             return entries
         listed = entries.select([path in candidates for path in entries.paths])
-        paths = {
-            entry.path for entry in listed if self.rules.covers(entry.path, entry.kind) and not self._meets_own(entry)
-        }
+        paths = {entry.path for entry in listed if self.ignores(entry)}
         ignored = entries.select([path in paths for path in entries.paths])
         self._add_placeholders(ignored)
         above = filter(None, map(self._tree.get, sorted(directories_above(ignored.alive().paths))))
         files = [entry for entry in above if entry.kind not in (Kind.DIR, Kind.TOMBSTONE) and entry.host == host]
         return entries.without(paths) + [moved_aside(file) for file in files]
+
+    def ignores(self, theirs: Entry) -> bool:
+        """Whether a peer's entry is not to be merged with the tree."""
+        return self.rules.covers(theirs.path, theirs.kind) and not self._meets_own(theirs)
 
     def _in_the_way(self, entries: PackedEntries) -> list[Entry]:
         """The deletions of the `leftovers` below files among these entries. Else the files would wait in silence."""
