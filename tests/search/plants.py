@@ -119,7 +119,13 @@ PLANTS = {
     "ignored-received": Plant(
         "a host takes the changes of others at the paths that it ignores, as in 0.3.0",
         ("ignored", "convergence"),
-        (Edit("l2sync/node/receive/entry_filter.py", "entries = _without_ignored(ctx, shared, entries)", "pass"),),
+        (
+            Edit(
+                "l2sync/node/receive/entry_filter.py",
+                "entries = shared.ignored.without_ignored(entries, ctx.name)",
+                "pass",
+            ),
+        ),
         needs_rules=True,
     ),
     "ignored-sent": Plant(
