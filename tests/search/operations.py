@@ -372,6 +372,9 @@ class Faults:
                 world.mounts.replaced_for_long(host, status)
             # 0.2.0 moves a file by a new link, and no event tells it of writes through a mount of the old one.
             is_watched = not host.ran(Release.V0_2_0, began) or self._disk.inodes.get(op.path) == inode
+            # Nor does one tell any agent of a write through a name that a user has removed, to another hard link.
+            own = (act for act in world.record.by_path[op.path] if act.host == host.number and act.time > began)
+            is_watched &= not any(act.after is None and not act.moved for act in own)
             if op.n and inode in host.mounted_inodes and replaced == host.disks_replaced and is_watched:
                 act_at_once(host, Operation("write_through", path=str(point)))
             host.mounted_inodes.discard(inode)
