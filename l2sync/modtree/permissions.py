@@ -91,9 +91,7 @@ def _of_default(access: Access) -> Grants:
 
 
 def _either(first: Grants, second: Grants) -> Grants:
-    """An entry of only one side gains what the other gives to everybody: that side may have removed a denial."""
-    keys = first.keys() | second.keys()
-    return {key: first.get(key, _of_everybody(first)) | second.get(key, _of_everybody(second)) for key in keys}
+    return {key: first.get(key, 0) | second.get(key, 0) for key in first.keys() | second.keys()}
 
 
 def _common(first: Grants, second: Grants) -> Grants:
