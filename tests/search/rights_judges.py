@@ -453,6 +453,12 @@ def _denies(act: Act) -> bool:
     return any(name[:2] == "u:" and name not in before and by_groups & ~bits for name, bits in act.after.acl)
 
 
+def _keeps_denial(state: State, act: Act) -> bool:
+    """Whether an entry without rights stands, which an act has removed. The other side may have added it."""
+    removed = dict(act.before.acl).keys() - dict(act.after.acl).keys()
+    return any(name in removed and not bits for name, bits in state.acl)
+
+
 def _names_others(act: Act) -> bool:
     """Whether an act adds or removes an ACL entry. That is a change of permissions, whatever the entry grants."""
     return dict(act.before.acl).keys() != dict(act.after.acl).keys()
@@ -493,7 +499,9 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
             # A merge with a host's own revocation leaves no trace there. Its user's next change may have followed it.
             hiding = [other for other in setters if revoked[other] and other.is_concurrent(act)]
             successors = (head for head in heads if head.number > act.number and any(map(head.follows, hiding)))
-            holds = found <= common or any(found == grants(head.after) for head in successors)
+            holds = (
+                found <= common or _keeps_denial(state, act) or any(found == grants(head.after) for head in successors)
+            )
             yield holds, f"is {state}, which has neither the grant of {act} nor only what all grant", None
 
 
