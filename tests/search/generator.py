@@ -285,8 +285,9 @@ def _on_a_server(scenario: Scenario, rng: Random) -> Scenario:
             episode = [
                 Operation("tighten", host, n=rng.choice((150_000, 500_000)), ms=rng.choice((1000, 4000, 22_000)))
             ]
+            pauses = rng.choice(((0,), (0, 60)))  # without any, the files share a batch, and must not count singly
             episode += [
-                Operation("write", other, f"large{n}", n=120_000, after_ms=rng.choice((0, 60))) for n in range(6)
+                Operation("write", other, f"large{n}", n=120_000, after_ms=rng.choice(pauses)) for n in range(6)
             ]
             episode += [Operation(rng.choice(("write", "remove")), other, "config", after_ms=gap())]
         case "jam":
