@@ -153,7 +153,8 @@ class Given(Judge):
                 doubt = _by_old_agent(self, host, path) or (None if holds else _by_accident(self, path, after))
                 self.check(holds, f"{host.name} has {path or '.'} = {after}, with rights that no user gave", doubt)
                 is_own_merge = not holds or _has_conflict(act for act in self._acts_of(path) if act.is_of_rights)
-                if is_own_merge and doubt == Exemption.OF_0_3_0:  # to a new host, it is a change like any other
+                is_adopted = doubt in (Exemption.OF_0_3_0, Exemption.CHANGED_IN_PRIVATE)
+                if is_own_merge and is_adopted:  # to the agents, it is a change like any other
                     for act in self._acts_of(path):
                         self.record.withheld[act].append(after)
 
