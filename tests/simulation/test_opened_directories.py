@@ -14,6 +14,7 @@ import pytest
 from l2sync.base.time_units import MS
 from l2sync.modtree import ROOT, TreePath
 from l2sync.node import api
+from l2sync.node.rights.opening_check import OpeningCheck
 from tests.rig.world import SECOND
 
 from .opened import FORMER_OWNER, SECRET, USER, WatchedWorld, mode, world, write
@@ -91,6 +92,21 @@ def test_the_deletion_waits_for_a_lock(world: WatchedWorld) -> None:
     world.submit(world.hosts[1], api.UnlockRequest(2, 1))
     assert world.run(SECOND, lambda: mode(world.closed[2]) == 0o755)
     world.converge()
+
+
+def test_a_slow_comparison_is_not_discarded_when_it_ends(world: WatchedWorld, monkeypatch) -> None:
+    compare = OpeningCheck.compare
+
+    def slowly(check, piece):
+        return world.now - check.began < 31 * SECOND or compare(check, piece)
+
+    monkeypatch.setattr(OpeningCheck, "compare", slowly)
+    world.submit(world.hosts[1], api.LockRequest(1, "www", (TreePath(b"closed/sub/key"),)))
+    world.run(SECOND)
+    remove_and_open(world, "delete")
+    world.run(45 * SECOND)
+    faults = world.hosts[2].node.ctx.trees["www"].pending.faults()
+    assert "until closed/sub/key" in faults[TreePath(b"closed")].wait.text
 
 
 @pytest.mark.system

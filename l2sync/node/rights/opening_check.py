@@ -71,6 +71,8 @@ class OpeningCheck:
     """The files below the openings that the peer's earlier batches are still to bring, or that are pending."""
     due: int = 0
     """When the next request may be sent."""
+    last_reply: int = 0
+    """When the query's latest piece came."""
     unsent: set[TreePath] = field(default_factory=set)
     """The topmost paths that the peer lacks, because this node is joining or was away for too long."""
     rivals: set[TreePath] = field(default_factory=set)

@@ -31,7 +31,7 @@ _REPORT_AFTER = 2 * SECOND
 _MAX_AGE = 120 * SECOND
 """An older check (ns) is made anew: another peer may do better."""
 _MAX_UNHEARD = 30 * SECOND
-"""So is one of this age (ns) that still lacks a path's entry: the peer may have forgotten the path."""
+"""So is one that lacks a path's entry so long (ns) after its comparison: the peer may have forgotten the path."""
 
 
 class OpeningChecks(Component):
@@ -142,6 +142,7 @@ class OpeningChecks(Component):
                 replies |= taken
                 self._send_query(check, False, now)
                 check.due = now if check.is_listed else now + _RETRY
+                check.last_reply = now
                 shared.pending.changes += check.is_listed
         return Digests(tuple(piece for at, piece in enumerate(message.pieces) if at not in replies))
 
@@ -196,8 +197,9 @@ class OpeningChecks(Component):
 
 
 def _is_outdated(check: OpeningCheck, now: int) -> bool:
-    age = now - check.began
-    return age >= _MAX_AGE or (age >= _MAX_UNHEARD and now >= check.due and check.is_listed and bool(check.unheard()))
+    if now - check.began >= _MAX_AGE:
+        return True
+    return now - check.last_reply >= _MAX_UNHEARD and now >= check.due and check.is_listed and bool(check.unheard())
 
 
 def _verdicts(
