@@ -82,14 +82,20 @@ class Judge:
     def by_restore(self, path: str, state: State) -> Exemption | None:
         """The exemption for what a restore narrows, as its rights had just changed (docs/limits.md, "Restores")."""
         acts = self.record.by_path[path]
-        is_undone = any(act.after is None and self.record.void.get(act) == Exemption.UNDONE for act in acts)
+        undone = [act.time for act in acts if act.after is None and self.record.void.get(act) == Exemption.UNDONE]
         changes = [act for act in acts if act.is_of_rights and act.time >= self.world.began]
+        changes = [act for act in changes if any(self._is_unsettled(act, time) for time in undone)]
         if state == State("dir", "", 0o700, 0, 0, 0):
             is_narrowed = any(act.before.uid != act.after.uid for act in changes)
         else:
-            is_private = state.kind == "file" and not (state.mode & 0o077 or state.acl)
+            files = (act.after for act in acts if act.after is not None and act.after.kind == "file")
+            is_private = any(state == file._replace(mode=file.mode & 0o700, acl=()) for file in files)
             is_narrowed = is_private and any(act.before.acl != act.after.acl for act in changes)
-        return Exemption.UNDONE if is_undone and is_narrowed else None
+        return Exemption.UNDONE if is_narrowed else None
+
+    def _is_unsettled(self, act: Act, time: int) -> bool:
+        """Whether an act was less than 5 s old at a time, or a host lacked it."""
+        return time - act.time < 5 * SECOND or not self.world.was_everywhere(act, time)
 
     def by_lapsed_deletion(self, path: str, state: State) -> Exemption | None:
         """The exemption for a directory that is back as it was before a mass deletion, for a change in it."""

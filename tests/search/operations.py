@@ -374,7 +374,8 @@ class Faults:
             is_watched = not host.ran(Release.V0_2_0, began) or self._disk.inodes.get(op.path) == inode
             # Nor does one tell any agent of a write through a name that a user has removed, to another hard link.
             own = (act for act in world.record.by_path[op.path] if act.host == host.number and act.time > began)
-            is_watched &= not any(act.after is None and not act.moved for act in own)
+            is_linked = any(number == inode and not disk.is_stashed(path) for path, number in self._disk.inodes.items())
+            is_watched &= not (is_linked and any(act.after is None and not act.moved for act in own))
             if op.n and inode in host.mounted_inodes and replaced == host.disks_replaced and is_watched:
                 act_at_once(host, Operation("write_through", path=str(point)))
             host.mounted_inodes.discard(inode)

@@ -250,7 +250,10 @@ class Access(Judge):
     def _was_sent(self, act: Act) -> bool:
         """If not, a removal may have hidden it from all scans, and a directory that comes back lacks it."""
         removals = (other for other in self.record.replacers(act) if other.after is None or other.after.kind != "dir")
-        return act.after.kind != "dir" or all(self.world.was_everywhere(act, removal.time) for removal in removals)
+        inside = (other for other in self.record.acts if act.path in ancestors(other.path))
+        is_beaten = any(map(act.is_concurrent, inside))
+        times = (removal.time if is_beaten else self.world.now for removal in removals)
+        return act.after.kind != "dir" or all(self.world.was_everywhere(act, time) for time in times)
 
 
 class Prompt(Judge):
@@ -284,8 +287,10 @@ class Prompt(Judge):
         waits = host.is_old and any(act.path in (path, *ancestors(path)) for path in was_open)
         is_contested = any(map(act.is_concurrent, self.record.by_path[act.path]))  # it makes a conflict copy then
         doubt = Exemption.OF_0_3_0 if waits or (is_contested and self.world.scenario.released) else None
-        new_names = (other.path for other in self.record.acts if other.moved and act.path in ancestors(other.path))
-        if any(host.last_open.get(path, -1) >= act.time for path in new_names):
+        renames = (other for other in self.record.acts if other.moved and act.path in ancestors(other.path))
+        new_names = (rename.path for rename in renames if not self.world.had_before(host, rename, act.time))
+        is_opening = admitted(act.after) > admitted(act.before)
+        if is_opening and any(host.last_open.get(path, -1) >= act.time for path in new_names):
             doubt = Exemption.OPEN_FILE  # the rename waits, and an opening waits for the old name's removal
         return took < self._LIMIT, f"{act} has taken {took / SECOND:.1f} s to {host.name}", doubt
 
@@ -454,10 +459,10 @@ def _denies(act: Act) -> bool:
     return any(name[:2] == "u:" and name not in before and by_groups & ~bits for name, bits in act.after.acl)
 
 
-def _keeps_denial(state: State, act: Act) -> bool:
-    """Whether an entry without rights stands, which an act has removed. The other side may have added it."""
-    removed = dict(act.before.acl).keys() - dict(act.after.acl).keys()
-    return any(name in removed and not bits for name, bits in state.acl)
+def _without_denials(state: State, act: Act) -> State:
+    """A state without the entries of no rights that an act has removed. The other side may have added them."""
+    denials = {(name, 0) for name in dict(act.before.acl).keys() - dict(act.after.acl).keys()} & set(act.before.acl)
+    return state._replace(acl=tuple(entry for entry in state.acl if entry not in denials))
 
 
 def _names_others(act: Act) -> bool:
@@ -495,14 +500,12 @@ def _of_rights(state: State, base: Act, rivals: list[Act]) -> Iterator[Case]:
         yield not found & revoked[act] & grants(base.after) - again, f"is {state}, against {act}", None
         if not any(revoked.values()) and not any(map(_denies, setters)):
             yield granted[act] <= found, f"is {state}, without the grant of {act}", None
-        elif not granted[act].difference(*revoked.values()) <= found:
+        elif not granted[act].difference(*revoked.values()) <= found | grants(_without_denials(state, act)):
             common = intersection(head.after for head in heads)
             # A merge with a host's own revocation leaves no trace there. Its user's next change may have followed it.
             hiding = [other for other in setters if revoked[other] and other.is_concurrent(act)]
             successors = (head for head in heads if head.number > act.number and any(map(head.follows, hiding)))
-            holds = (
-                found <= common or _keeps_denial(state, act) or any(found == grants(head.after) for head in successors)
-            )
+            holds = found <= common or any(found == grants(head.after) for head in successors)
             yield holds, f"is {state}, which has neither the grant of {act} nor only what all grant", None
 
 
