@@ -182,13 +182,15 @@ class Given(Judge):
         left = {above for act in unknown if act.new_names for above in ancestors(act.path)}
         for directory in sorted({*ancestors(path), *left}) if unknown else ():
             acts = [act for act in record.by_path[directory] if act.after is not None and act.after.kind == "dir"]
-            foreign = (
+            foreign = [
                 act for act in acts if act.host != host.number or self.world.troubled(host, act.time, "replaced")
-            )
+            ]
             opened = set().union(*(_entrants(act.after) for act in foreign))
             if directory not in ancestors(path):  # a rename has taken the file out of it
                 opened = admitted(before) | {0}
-            closed = (act.after for act in acts if disk.arrived & act.bit and opened - _entrants(act.after))
+            # No agent knows who is in a group, so a new owner counts as let in.
+            owners, here = {act.after.uid for act in foreign}, (act.after for act in acts if disk.arrived & act.bit)
+            closed = (state for state in here if opened - _entrants(state) or owners - {0, state.uid})
             if any(is_withheld(before, after, one) for one in closed):
                 for act in unknown:
                     record.withheld[act].append(after)
