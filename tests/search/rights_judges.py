@@ -463,7 +463,7 @@ def _denies(act: Act) -> bool:
 
 def _without_denials(state: State, act: Act) -> State:
     """A state without the entries of no rights that an act has removed. The other side may have added them."""
-    denials = {(name, 0) for name in dict(act.before.acl).keys() - dict(act.after.acl).keys()} & set(act.before.acl)
+    denials = {(name, 0) for name, bits in act.before.acl if name[2:] and not bits and name not in dict(act.after.acl)}
     return state._replace(acl=tuple(entry for entry in state.acl if entry not in denials))
 
 
