@@ -232,10 +232,10 @@ class World:
         return not is_new and not is_waiting and not self.troubled(host, since, "down", "pause")
 
     def _read_events_until(self, host: Host) -> int:
-        """Up to when an agent has surely dealt with the kernel's events. A hung or full disk only delays that."""
+        """Up to when an agent has surely dealt with the kernel's events. A pause, a hung or full disk delay it."""
         time = self.now - self._watching
         for trouble in reversed(self.troubles):
-            if trouble.host is host and trouble.kind in ("stall", "full") and trouble.lasted_until(time):
+            if trouble.host is host and trouble.kind in ("stall", "full", "pause") and trouble.lasted_until(time):
                 time = min(time, trouble.start - self._watching)
         return time
 
