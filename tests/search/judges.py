@@ -902,7 +902,8 @@ class Progress(Judge):
         deletions = sum(one.host == act.host and one.after is None for one in self.record.acts)
         is_waiting = pair[0] in self.world.in_grace and deletions >= MASS
         was_held = any(one.in_doubt and self.world.has_held(one.number, since) for one in pair)
-        if is_waiting or was_held or any(one in self.world.held_since for one in pair):
+        is_suspect = pair[0].in_doubt and self.world.troubled(pair[0], act.time, "replaced")  # until a user decides
+        if is_waiting or was_held or is_suspect or any(one in self.world.held_since for one in pair):
             return Exemption.HELD
         return self.record.void.get(act)
 
