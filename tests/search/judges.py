@@ -517,6 +517,12 @@ class Order(Judge):
         is_same_change &= not (file.moved and world.troubled(world.hosts[file.host], file.time, "down"))
         return not is_same_change and (file.moved or not world.is_calm(file.time, world.now))
 
+    def _is_in_later_pointer(self, act: Act, file: Act) -> bool:
+        """Whether an act is in a directory that a watched rename has put there since the file. No write passes that."""
+        above = (other for path in ancestors(act.path) for other in self.record.by_path[path] if other.after)
+        renames = (other for other in above if other.moved and other.host == act.host)
+        return any(file.time <= other.time <= act.time and other not in self.world.unwatched for other in renames)
+
     def _doubt(self, host: Host, pointer: Act, file: Act) -> Exemption | None:
         acts = self.record.by_path[pointer.path]
         twins = (act for act in acts if act.after == pointer.after)
@@ -525,7 +531,8 @@ class Order(Judge):
         may_return |= self.record.disks[host.number].view[pointer.path] != pointer.after
         if any((may_return or not pointer.follows(twin)) and file not in self._older.get(twin, ()) for twin in twins):
             return Exemption.AMBIGUOUS
-        if pointer in self.world.unwatched and pointer.after.kind != "link" and self._may_lag(file, pointer):
+        is_ordinary = pointer in self.world.unwatched and pointer.after.kind != "link"
+        if is_ordinary and self._may_lag(file, pointer) and not self._is_in_later_pointer(pointer, file):
             return Exemption.UNWATCHED
         if self.record.is_older(file) and self._mass_deleted(file.host, file.time):
             return Exemption.HELD
