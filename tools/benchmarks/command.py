@@ -44,7 +44,7 @@ def _dispatch(words: list[str]) -> int:
     options = parse(words)
     if options.install:
         everything = not options.scenarios
-        source = everything or any(name.startswith("source") for name in options.scenarios)
+        source = everything or any(name.startswith(("source", "commands", "untar")) for name in options.scenarios)
         return machine.install(options.peers, options.plot is not None or everything, source)
     if shutil.which("rsync") is None:
         raise LabError("comparing the trees needs rsync; tools/bench --install installs it")

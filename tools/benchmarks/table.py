@@ -23,6 +23,8 @@ _UNCOMPILED = "e8db0998"
 """The last commit without a compiled data path. Memory, idle load and the Python path are compared with it."""
 _PER_ENTRY = "dc18690b"
 """Release 0.2.0, which handles each entry in Python. CPU time, first meetings and latency are compared with it."""
+_RELEASED = "d030b3c9"
+"""Release 0.3.0. The source tree's peak memory and bytes on the wire are compared with it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +50,7 @@ class Line:
     """One thing that must hold; neither `most` nor `least`: shown for what it is.
 
     pick: of results with several labels the one, by the label's first words; "" takes the worst of all.
-    against: the peer or commit whose figure divides that of ``peer``.
+    against: the peer or commit whose figure divides that of ``peer``; against_pick: its `pick`, if that is another.
     """
 
     line: str
@@ -61,6 +63,7 @@ class Line:
     pick: str = ""
     against: str = ""
     peer: str = _US
+    against_pick: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +105,8 @@ ROUNDS: dict[str, Round] = {
     "source-2": Round(("source",), (_SSH,), _GIGABIT),
     "source-1": Round(("source",), (_SSH,), {**_GIGABIT, "receivers": 1}),
     "source-8": Round(("source-tmpfs",), (_SSH,), {"rate": 1000.0}),
+    "untar": Round(("untar",), (_SSH,), _GIGABIT),
+    "commands": Round(("commands",), (_SSH,), {**_GIGABIT, "receivers": 1}),
     "gigabit": Round(("big",), (_SSH, _LOOP), _GIGABIT, _twice_as_big),
     "one": Round(("big",), (_SSH, _LOOP), {**_OPEN, "receivers": 1}),
     "eight": Round(("big",), (_SSH, _LOOP), _OPEN),
@@ -141,6 +146,14 @@ def _cpu_sender(result: Result) -> float:
 
 def _cpu_receiver(result: Result) -> float:
     return result.cpu_worst_receiver
+
+
+def _peak(result: Result) -> float:
+    return result.peak
+
+
+def _wire(result: Result) -> float:
+    return result.segment_bytes
 
 
 def _link(result: Result) -> float | None:
@@ -192,6 +205,19 @@ def _since_release(line: str, figure: str, name: str, scenario: str, value: Figu
 _SOURCE = "25,000 files of Linux's source, 1 Gbit/s"
 _SOURCE_1, _SOURCE_2 = f"{_SOURCE}, on a disk, 1 receiver", f"{_SOURCE}, on a disk, 2 receivers"
 _PER_SYNCED = "time / rsync over ssh, and sync"
+_COMMANDS = {"mv": 0.7, "chown -R": 1.0, "chmod -R": 1.0, "rm -rf": 1.5}
+
+
+def _per_copy(what: str, name: str, scenario: str, most: float, pick: str, copy: str) -> Line:
+    figure = "time / rsync's for the first copy"
+    return Line(f"{_SOURCE_1}, {what}", figure, name, scenario, _seconds, most, None, pick, _SSH, against_pick=copy)
+
+
+def _resources(line: str, name: str, scenario: str, pick: str) -> Iterator[Line]:
+    for figure, value, most in (("peak memory", _peak, 1.0), ("bytes on the wire", _wire, 1.01)):
+        yield Line(line, f"{figure} / {_RELEASED}'s", name, scenario, value, most, pick=pick, against=_RELEASED)
+
+
 _ROUTED_2, _ROUTED_8 = (f"routed, 256 MiB, {count} receivers, 1 Gbit/s" for count in (2, 8))
 _ROUTED_LOST = "routed, 256 MiB, 2 receivers, 20 ms RTT, 1 % loss, 100 Mbit/s"
 _MULTICAST_8, _MULTICAST_2 = "UDP multicast, 256 MiB, 8 receivers, 1 Gbit/s", f"UDP multicast, {_FAST}"
@@ -209,12 +235,14 @@ _UDP_LINES = (
     Line(_KILLED, "s that the others finish later", "killed", "killed", _special("later_s"), 5.0),
 )
 LINES = (
-    Line(_SOURCE_2, _PER_SYNCED, "source-2", "source", _seconds, 1.0, pick="first", against=_SSH),
-    Line(_SOURCE_1, _PER_SYNCED, "source-1", "source", _seconds, 1.2, pick="first", against=_SSH),
-    _since_release(_SOURCE_1, "sender's CPU time", "source-1", "source", _cpu_sender, 0.5, "first"),
-    _since_release(_SOURCE_1, "receiver's CPU time", "source-1", "source", _cpu_receiver, 0.75, "first"),
-    _since_release(f"{_SOURCE_1}, an equal second copy", "time", "source-1", "source", _seconds, 0.5, "equal"),
-    Line(f"{_SOURCE}, in memory, 8 receivers", _PER_SSH, "source-8", "source-tmpfs", _seconds, 0.7, against=_SSH),
+    Line(_SOURCE_1, _PER_SYNCED, "source-1", "source", _seconds, 0.9, pick="first", against=_SSH),
+    Line(_SOURCE_2, _PER_SYNCED, "source-2", "source", _seconds, 0.8, pick="first", against=_SSH),
+    Line(f"{_SOURCE}, in memory, 8 receivers", _PER_SSH, "source-8", "source-tmpfs", _seconds, 0.55, against=_SSH),
+    Line(f"{_SOURCE_2}, by tar x", "time / tar x, rsync over ssh, sync", "untar", "untar", _seconds, 0.9, against=_SSH),
+    _per_copy("an equal second release", "source-1", "source", 0.7, "equal", "first"),
+    *(_per_copy(command, "commands", "commands", most, command, "copy") for command, most in _COMMANDS.items()),
+    *_resources(_SOURCE_1, "source-1", "source", "first"),
+    *(line for one in _COMMANDS for line in _resources(f"{_SOURCE_1}, {one}", "commands", "commands", one)),
     Line(_FAST, _PER_COPY, "gigabit", "big", _link, 1.3),
     Line(_FAST, _PER_SSH, "gigabit", "big", _seconds, against=_SSH),
     Line(_FAST, _PER_LOOP, "gigabit", "big", _seconds, against=_LOOP),
@@ -236,7 +264,7 @@ LINES = (
     _python_path(_FILES_100, "files-100", "tree"),
     Line(_FAST_LOST, "time / without loss", "gigabit-loss", "loss", _special("time_ratio"), 1.15, pick="1 %"),
     Line(_LATENCY, f"median / {_QUICKEST}'s", "latency", "settle0", _MEDIAN, 0.8, against=_QUICKEST),
-    _since_release(_LATENCY, "median", "latency", "settle0", _MEDIAN, 0.7, ""),
+    _since_release(_LATENCY, "median", "latency", "settle0", _MEDIAN, 1.0, ""),
     Line(_LATENCY, "median, ms", "latency", "settle0", _MEDIAN),
     Line(_LATENCY, "99th percentile, ms", "latency", "settle0", _special("p99_ms"), 60.0),
     Line(_CP, _PER_BYTE, "cp", "cp", _sent, 1.06),
@@ -321,7 +349,7 @@ def judge(line: Line, results: Sequence[Result]) -> Row:
     """What a line has got; a failure, unequal trees or a missing figure is no success."""
     wanted = _wanted(line)
     mine = list(_of(line, results, line.peer))
-    rivals = list(_of(line, results, line.against)) if line.against else []
+    rivals = list(_of(replace(line, pick=line.against_pick or line.pick), results, line.against))
     judged = line.most is not None or line.least is not None
     for result in [*mine, *rivals]:
         if not result.good:

@@ -20,7 +20,7 @@ from l2sync.cli.demo.lab import Host, Lab
 SENDER, RECEIVER = "sender", "receiver"
 COPYING = frozenset(
     {"big", "tree", "edits", "source", "source-tmpfs", "delta", "rename", "slow", "loss", "receivers", "fair", "cp"}
-    | {"wide", "share"}
+    | {"wide", "share", "commands", "untar"}
 )
 """What a tool can do that is started for each copy."""
 WATCHING = COPYING | {"latency", "settle0"}

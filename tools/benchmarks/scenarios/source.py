@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Iterator
+import time
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from benchmarks import builds
@@ -16,6 +17,7 @@ PACKAGE = "linux-source-6.1"
 ARCHIVE = Path(f"/usr/src/{PACKAGE}.tar.xz")
 _DIRECTORIES = ("kernel", "fs", "net", "include", "Documentation", "tools")
 RATE = 1000.0
+_USER = 33
 _SPACE = 300 << 20
 """The bytes that one copy takes, in whole pages."""
 
@@ -32,12 +34,16 @@ def unpacked() -> Path:
     return builds.cached(f"{PACKAGE}-{ARCHIVE.stat().st_size}", unpack)
 
 
+def _directories(sizes: Sizes) -> Sequence[str]:
+    return _DIRECTORIES[: max(1, round(len(_DIRECTORIES) * sizes.source_share))]
+
+
 def _deploy(stage: Stage, scenario: str, release: str, label: str) -> Result:
     """A directory with a copy of the source is moved into the tree."""
     result, prepared = stage.result(scenario, label), stage.peer.folder / "prepared"
     (prepared / release).mkdir(parents=True)
-    count = max(1, round(len(_DIRECTORIES) * stage.sizes.source_share))
-    subprocess.run(["cp", "-a", *(unpacked() / name for name in _DIRECTORIES[:count]), prepared / release], check=True)
+    directories = [unpacked() / name for name in _directories(stage.sizes)]
+    subprocess.run(["cp", "-a", *directories, prepared / release], check=True)
     sizes = [path.stat().st_size for path in prepared.rglob("*") if path.is_file() and not path.is_symlink()]
     result.payload = sum(sizes)
     stage.touch_memory(_SPACE)
@@ -46,6 +52,19 @@ def _deploy(stage: Stage, scenario: str, release: str, label: str) -> Result:
         "sender_us_per_file": result.cpu_sender / len(sizes) * 1e6,
         "receiver_us_per_file": result.cpu_worst_receiver / len(sizes) * 1e6,
     }
+    return result
+
+
+def _command(stage: Stage, scenario: str, label: str, *command: str | Path) -> Result:
+    """A command runs in the sender's tree. The time begins with the command: a watching tool is at work by its end."""
+    result, started = stage.result(scenario, label), list[float]()
+
+    def run() -> None:
+        started.append(time.monotonic())
+        subprocess.run(command, cwd=stage.peer.source, check=True)
+
+    stage.measure(result, run, [], durable=True)
+    result.seconds += result.began - started[0]
     return result
 
 
@@ -65,6 +84,29 @@ def _in_memory(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
         yield _deploy(stage, "source-tmpfs", "release-1", "")
 
 
+def _without_guard(peer: Peer) -> None:
+    as_after_init(peer)
+    if isinstance(peer, L2sync):
+        peer.tree_settings += "\nmax_delete_percent = 100"
+
+
+def _commands(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
+    with bench.on_disk().stage(kind, bench.conditions(rate=RATE), before=_without_guard) as stage:
+        yield _deploy(stage, "commands", "release-1", "copy")
+        yield _command(stage, "commands", "mv", "mv", "release-1", "moved")
+        yield _command(stage, "commands", "chown -R", "chown", "-R", f"{_USER}:{_USER}", "moved")
+        yield _command(stage, "commands", "chmod -R", "chmod", "-R", "g+w", "moved")
+        yield _command(stage, "commands", "rm -rf", "rm", "-rf", "moved")
+
+
+def _extracted(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
+    with bench.on_disk().stage(kind, bench.conditions(rate=RATE), before=as_after_init) as stage:
+        archive = stage.peer.folder / "release.tar"
+        members = ["-C", str(unpacked()), "--transform=s,^,release/,S", *_directories(stage.sizes)]
+        subprocess.run(["tar", "-cf", archive, *members], check=True)
+        yield _command(stage, "untar", "", "tar", "-xf", archive)
+
+
 def _space(sizes: Sizes, receivers: int) -> int:
     return _SPACE * (receivers + 2)
 
@@ -72,3 +114,5 @@ def _space(sizes: Sizes, receivers: int) -> int:
 _ABOUT = "25,000 files of Debian's Linux source"
 SOURCE = Scenario("source", f"{_ABOUT} on a disk, then an equal copy, at 1 Gbit/s", lambda *_: 0, play=_on_disk)
 SOURCE_TMPFS = Scenario("source-tmpfs", f"{_ABOUT} in memory, at 1 Gbit/s", _space, play=_in_memory)
+COMMANDS = Scenario("commands", f"{_ABOUT}, then mv, chown -R, chmod -R and rm -rf", lambda *_: 0, play=_commands)
+UNTAR = Scenario("untar", f"{_ABOUT}, written into the tree by tar x", lambda *_: 0, play=_extracted)
