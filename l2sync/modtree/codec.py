@@ -6,19 +6,20 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise, starmap
 
 from construct import Array, Bytes, Const, Int8ub, Int16ub, Int32ub, Int64sb, Int64ub, Struct, this
 
 from l2sync.base.time_units import SECOND
-from l2sync.native.batch_loops import hash_each, inspect_entries
+from l2sync.native.batch_loops import hash_each, inspect_small
 from l2sync.native.entries_twin import BEFORE_NAME, NO_DOT
 
 from .bounds import excess
 from .chunk_lengths import MOST_CHUNK
 from .entry import CHUNK_RECORD, DELETED_NAME, FILE, TOMBSTONE, Entry, Kind, Observation
 from .paths import InvalidPath, TreePath, is_ordinary, tree_path
+from .rights_version import ChangedInPlace
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
 
 FORMAT = 1
@@ -28,11 +29,14 @@ KIND_AT = 1
 """The offset of the kind in a packed entry."""
 RIGHTS_AT = slice(2, 12)
 """The bytes of mode, owner and group in a packed entry."""
+USER_AT, TIME_AT = slice(4, 8), slice(12, 24)
+"""Those of its owner, and of its modification time."""
 _DOT = struct.Struct(">QQ")
 _ATTRIBUTES = struct.Struct(">2xHIIqI")
 _AFTER_ATTRIBUTES = struct.Struct(">QQQQHHBBBHI")
 _DOT_AT, _PATH_LENGTH, _COUNTS = 40, slice(56, 58), slice(61, CODED_HEAD.size)
 DOT_COUNT_AT = 62
+_IN_PLACE = _DOT.pack(NO_DOT[0], NO_DOT[1] + 1)
 _XATTR = struct.Struct(">HI")
 _LENGTHS = struct.Struct(">32xI")
 """The length in a chunk's record, without the hash."""
@@ -146,10 +150,22 @@ def pack_scanned(file: Observation) -> bytes:
 
 
 def unpack_scanned(packed: bytes) -> Observation:
-    """The reverse of `pack_scanned`."""
+    """The reverse of `pack_scanned`, and of `as_changed_in_place`."""
     _, _, mode, uid, gid, seconds, ns, size, _, _, _, length, *_ = CODED_HEAD.unpack_from(packed)
+    form = ChangedInPlace if has_in_place_mark(packed) else Observation
     path, chunks = TreePath(packed[CODED_HEAD.size : (end := CODED_HEAD.size + length)]), packed[end + _DOT.size :]
-    return Observation(path, FILE, mode, uid, gid, seconds * SECOND + ns, size, b"", 0, (), b"", chunks)
+    return form(path, FILE, mode, uid, gid, seconds * SECOND + ns, size, b"", 0, (), b"", chunks)
+
+
+def as_changed_in_place(scanned: bytes) -> bytes:
+    """A scanned file with the mark for `ChangedInPlace`. That is another counter in its vector, which is never used."""
+    at = CODED_HEAD.size + int.from_bytes(scanned[_PATH_LENGTH])
+    return scanned[:at] + _IN_PLACE + scanned[at + _DOT.size :]
+
+
+def has_in_place_mark(scanned: bytes) -> bool:
+    """Whether a scanned file is a result of `as_changed_in_place`."""
+    return scanned.startswith(_IN_PLACE, CODED_HEAD.size + int.from_bytes(scanned[_PATH_LENGTH]))
 
 
 def with_dots(
@@ -178,11 +194,11 @@ def is_made_of(packed: bytes, chunks: bytes, scanned: bytes) -> bool:
 def pack_deletions(
     files: Sequence[bytes], replica: int, counters: Iterable[int], author: str, wall: int
 ) -> list[bytes]:
-    """Pack the tombstones of packed plain files as `to_entry` makes them, each with only its dot as its version.
+    """Pack the tombstones of packed small files as `to_entry` makes them, each with only its dot as its version.
 
     ``wall``: the time of the deletion (s since 1970). Raises MalformedEntry.
     """
-    paths, sizes, chunks, _ = inspect_entries(files)
+    paths, sizes, chunks, _ = inspect_small(files)
     names = hash_each([b"%d %d 0 0 %b" % (FILE, size, one) for size, one in zip(sizes, chunks, strict=True)])
     start, rest, dot = bytes((FORMAT, TOMBSTONE)), _AFTER_ATTRIBUTES.pack, _DOT.pack
     try:
@@ -203,9 +219,16 @@ def packed_dot(packed: bytes) -> tuple[int, int]:
 
 
 def packed_version(packed: bytes, chunks: bytes) -> Iterator[tuple[int, int]]:
-    """The dots in the version of a packed plain entry that has this chunk list."""
+    """The dots in the version of a packed small file that has this chunk list, or of a plain deletion."""
     end = len(packed) - (len(chunks) if packed[KIND_AT] else len(BEFORE_NAME) + DELETED_NAME)
     return _DOT.iter_unpack(packed[end - _DOT.size * packed[DOT_COUNT_AT] : end])
+
+
+def with_version(packed: bytes, chunks: bytes, dots: Mapping[int, int]) -> bytes:
+    """A packed small file that has this chunk list, with another version vector."""
+    start = len(packed) - len(chunks) - _DOT.size * packed[DOT_COUNT_AT]
+    vector = starmap(_DOT.pack, sorted(dots.items()))
+    return b"".join((packed[:DOT_COUNT_AT], bytes((len(dots),)), packed[DOT_COUNT_AT + 1 : start], *vector, chunks))
 
 
 def packed_attributes(packed: bytes) -> tuple[int, int, int, int]:

@@ -27,7 +27,8 @@ _SAME_STATE = flag.SAME_CONTENT | flag.SAME_TIME | flag.SAME_RIGHTS
 class Relation(IntEnum):
     """How a packed entry relates to the one that its path has.
 
-    Except for `STALE`, `DELETE` and `RECREATE`, it is a file, and the known entry is a file with the same rights.
+    The known entry is small, and may be a pointer. Except for `STALE`, `DELETE` and `RECREATE`, both are files, and
+    except for `RIGHTS` they have the same rights.
     """
 
     OTHER = 0
@@ -48,12 +49,14 @@ class Relation(IntEnum):
     """It is a deletion that supersedes the known file."""
     RECREATE = 8
     """It is a file that supersedes the known deletion."""
+    RIGHTS = 9
+    """It supersedes the known entry, with another dot, the same content and time, and another mode or owner."""
 
 
 NEW_CONTENT = frozenset((Relation.NEW, Relation.EDIT, Relation.RECREATE))
 SAME_STATE = frozenset((Relation.REWRITE, Relation.MERGED, Relation.CONCURRENT))
 _NEWS = frozenset(Relation) - {Relation.STALE}
-SUPERSEDING = frozenset((Relation.EDIT, Relation.REWRITE, Relation.MERGED, Relation.DELETE, Relation.RECREATE))
+SUPERSEDING = _NEWS - {Relation.OTHER, Relation.NEW, Relation.CONCURRENT}
 
 
 def _relation(flags: int) -> Relation:
@@ -63,10 +66,11 @@ def _relation(flags: int) -> Relation:
         if flags & flag.AFTER:
             return Relation.MERGED if flags & flag.SAME_DOT else Relation.REWRITE
         return Relation.CONCURRENT if flags & flag.INDEPENDENT else Relation.OTHER
-    is_edit = (
-        flags & (flag.AFTER | flag.SAME_RIGHTS | flag.SAME_DOT | flag.SAME_CONTENT) == flag.AFTER | flag.SAME_RIGHTS
-    )
-    return Relation.EDIT if is_edit else Relation.OTHER
+    if flags & (flag.AFTER | flag.SAME_DOT) != flag.AFTER:
+        return Relation.OTHER
+    if flags & _SAME_STATE == flag.SAME_CONTENT | flag.SAME_TIME:
+        return Relation.RIGHTS
+    return Relation.EDIT if flags & (flag.SAME_RIGHTS | flag.SAME_CONTENT) == flag.SAME_RIGHTS else Relation.OTHER
 
 
 _RELATIONS = bytes(map(_relation, range(256)))
@@ -93,7 +97,7 @@ class Comparison(NamedTuple):
 
     @classmethod
     def of(cls, entries: PackedEntries, before: Sequence[bytes | None]) -> Comparison:
-        """``before`` has None for a path without an entry. Anything but a packed plain entry unpacks its entry."""
+        """``before`` has None for a path without an entry. Anything but a packed small entry unpacks its entry."""
         if not entries.has_packed:
             return cls(entries, before, bytes(len(entries)))
         if before.count(None) == len(before) and True not in entries.deleted:

@@ -6,6 +6,8 @@ version that has changed a right from one that only carries it along. Agents tha
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from functools import lru_cache
 from typing import NamedTuple
 
 from blake3 import blake3
@@ -79,6 +81,41 @@ def with_rights_version(new: Entry, old: Entry | None, in_place: bool = False) -
     return replace(new, version=version)
 
 
+class RightsChange(NamedTuple):
+    """What `with_rights_version` adds to a short vector for one change in place of a file's mode or owners."""
+
+    clocks: tuple[int, ...]
+    """Those of owner and group that advance."""
+    tie_break: int
+    mark: int | None
+    """The id for the grant or revocation; None if the mode stays."""
+
+    @classmethod
+    def of(cls, old: Observation, new: Observation, replica: int) -> RightsChange:
+        """The change between two files without extended attributes, made under a replica id."""
+        ids = _REVOCATIONS if revokes(Access.of(old), Access.of(new)) else _GRANTS
+        return cls(_changed_clocks(old, new), _tie_break(new), None if old.mode == new.mode else _mark(replica, ids))
+
+    def apply(self, dots: dict[int, int], old_dot: tuple[int, int], dot: tuple[int, int]) -> None:
+        """Turn the vector of a write, which has ``old_dot``, into that of this change over it."""
+        has_rights_only = dots.get(_rights_only_id(old_dot[0])) == old_dot[1]
+        kept = _writers_of_content(tuple(dots)) if has_rights_only else []
+        _advance(dots, *dot)
+        if not kept:
+            _advance(dots, _content_id(old_dot[0]), old_dot[1])
+        if not kept or all(dots[mark] <= dots[writer] for writer, mark in kept):
+            _advance(dots, _rights_only_id(dot[0]), dot[1])
+        for clock in self.clocks:
+            dots[clock] = min(((dots.get(clock, 0) + 1) // _TICK + 1) * _TICK + self.tie_break, MOST_COUNT)
+        if self.mark is not None:
+            dots[self.mark] = max(min(dots.get(self.mark, 0) + 1, MOST_COUNT), dot[1])
+
+
+def _advance(dots: dict[int, int], replica: int, count: int) -> None:
+    if count > dots.get(replica, 0):
+        dots[replica] = count
+
+
 def _has_rights_of(new: Entry, old: Entry) -> bool:
     if old.deleted:
         return (new.mode, new.uid, new.gid) == (old.mode, old.uid, old.gid) and not had_other_acl(old, new)
@@ -86,12 +123,18 @@ def _has_rights_of(new: Entry, old: Entry) -> bool:
 
 
 def _with_new_owners(version: VersionVector, old: Entry, new: Entry) -> VersionVector:
-    tie_break = int.from_bytes(blake3(b"owners %d %d" % (new.uid, new.gid)).digest(length=8)) % _TICK
-    for replica, is_changed in ((_OWNER, new.uid != old.uid), (_GROUP, new.gid != old.gid)):
-        if is_changed:
-            ticks = _incremented(version, replica).counter(replica) // _TICK + 1
-            version = version.advance(replica, min(ticks * _TICK + tie_break, MOST_COUNT))
+    for clock in _changed_clocks(old, new):
+        ticks = _incremented(version, clock).counter(clock) // _TICK + 1
+        version = version.advance(clock, min(ticks * _TICK + _tie_break(new), MOST_COUNT))
     return version
+
+
+def _changed_clocks(old: Observation, new: Observation) -> tuple[int, ...]:
+    return (_OWNER,) * (new.uid != old.uid) + (_GROUP,) * (new.gid != old.gid)
+
+
+def _tie_break(new: Observation) -> int:
+    return int.from_bytes(blake3(b"owners %d %d" % (new.uid, new.gid)).digest(length=8)) % _TICK
 
 
 def as_confined(entry: Entry, directory: Entry) -> Entry:
@@ -132,18 +175,36 @@ def has_merge_mark(version: VersionVector, unseen_by: VersionVector | None = Non
 
 def unseen_changes(entry: Entry, other: Entry) -> Changes:
     """The changes that a version includes, and the other lacks."""
-    unseen = [replica for replica, count in entry.version.dots if count > other.version.counter(replica)]
+    return _changes(tuple(replica for replica, count in entry.version.dots if count > other.version.counter(replica)))
+
+
+@lru_cache(256)
+def _changes(unseen: tuple[int, ...]) -> Changes:
     kinds = (any(replica in ids for replica in unseen) for ids in (_GRANTS, _REVOCATIONS, _REPLACEMENTS))
     return Changes(_OWNER in unseen, _GROUP in unseen, *kinds)
 
 
 def is_changed_in_place(old: Entry, new: Entry) -> bool:
     """Whether marks show that a later version's other rights were set on the inode, by root or its owner."""
-    changes = unseen_changes(new, old)
-    if not any(changes) or changes.replacement or (new.uid != old.uid and not changes.owner):
+    if not _are_in_place(unseen_changes(new, old), new.uid != old.uid):
         return False
     # Another host may have made a file of its own with the same content.
     return new.kind is Kind.DIR or new.dot == old.dot or has_seen_content(old, new)
+
+
+def is_file_changed_in_place(
+    old: Mapping[int, int], new: Mapping[int, int], dot: tuple[int, int], has_new_user: bool
+) -> bool:
+    """`is_changed_in_place`, by the short vectors of two different writes to a file. ``dot``: that of the new one."""
+    unseen = tuple([replica for replica, count in new.items() if count > old.get(replica, 0)])
+    if not _are_in_place(_changes(unseen), has_new_user) or new.get(_rights_only_id(dot[0])) != dot[1]:
+        return False
+    is_seen = [old.get(writer, 0) >= new[mark] for writer, mark in _writers_of_content(tuple(new))]
+    return bool(is_seen) and all(is_seen)
+
+
+def _are_in_place(changes: Changes, has_new_user: bool) -> bool:
+    return any(changes) and not changes.replacement and (changes.owner or not has_new_user)
 
 
 def has_seen_content(entry: Entry, other: Entry) -> bool:
@@ -162,6 +223,12 @@ def _content_dots(entry: Entry) -> list[tuple[int, int]]:
     return [(writer, count) for writer, count in counts if count]
 
 
+@lru_cache(256)
+def _writers_of_content(replicas: tuple[int, ...]) -> list[tuple[int, int]]:
+    """Those of a vector's replicas whose `_content_id` it has too, each with that."""
+    return [(writer, _content_id(writer)) for writer in replicas if _content_id(writer) in replicas]
+
+
 def _with_content_dots(version: VersionVector, dot: tuple[int, int], dots: list[tuple[int, int]]) -> VersionVector:
     """A vector whose `_content_dots` are these. They are left out unless it includes all, as after a reissue."""
     is_included = all(0 < count <= version.counter(replica) for replica, count in dots)
@@ -171,11 +238,13 @@ def _with_content_dots(version: VersionVector, dot: tuple[int, int], dots: list[
     return version.join(VersionVector((*marks, (_rights_only_id(dot[0]), dot[1]))))
 
 
+@lru_cache(1024)
 def _rights_only_id(replica: int) -> int:
     """Its counter is the number of the replica's last write that changed nothing but rights."""
     return int.from_bytes(blake3(b"rights only %d" % replica).digest(length=8))
 
 
+@lru_cache(1024)
 def _content_id(replica: int) -> int:
     """Its counter is the number of the replica's last write whose content such a write has kept."""
     return int.from_bytes(blake3(b"content %d" % replica).digest(length=8))

@@ -14,14 +14,14 @@ static const char BEFORE_NAME[] = "\0\023\0\0\0\020user.l2sync.content";
 enum { NAME_AT = sizeof BEFORE_NAME - 1, NAME_SIZE = 16, ATTRIBUTE_SIZE = NAME_AT + NAME_SIZE };
 /* The layouts of a record and of its common part: see modtree/compact/records.py. */
 enum {
-    RECORD_TIME_AT = 2, RECORD_SIZE_AT = 14, RECORD_COUNTERS_AT = 18, MAX_REPLICAS = 4, NO_NUMBER = 0xFFFE,
+    RECORD_TIME_AT = 2, RECORD_SIZE_AT = 14, MAX_REPLICAS = 12, NO_NUMBER = 0xFFFE,
     OWNERS_SIZE = 11, WRITER_AT = 11, WIDE_AT = 12, REPLICAS_AT = 13, COMMON_SIZE = 14,
 };
 enum { MAX_NAME = 255, MAX_PATH = 4095, MAX_DEPTH = 128, MAX_DOTS = 126, POINTER_STRIDE = 256 };
 
-/* A plain file, or its tombstone. Then `chunk` is the attribute, and `size` the time of the deletion. */
-struct plain_file {
-    int is_deleted;
+/* A small file, or a tombstone. Then `chunk` is the attribute, if any, and `size` the time of the deletion. */
+struct small_entry {
+    int is_deleted, is_plain;
     const uint8_t *packed, *path, *name, *author, *dots, *chunk;
     size_t length, path_length, name_length, author_length, dot_count, chunk_length;
     uint64_t size;
@@ -45,7 +45,7 @@ static int has_copy_mark(const uint8_t *name, const uint8_t *end) {
     return 0;
 }
 
-static int has_plain_path(struct plain_file *file) {
+static int has_ordinary_path(struct small_entry *file) {
     const uint8_t *name = file->path, *end = name + file->path_length;
     if (file->path_length > MAX_PATH || memchr(name, 0, file->path_length)) return 0;
     for (int depth = 1; depth <= MAX_DEPTH; depth++) {
@@ -62,7 +62,7 @@ static int has_plain_path(struct plain_file *file) {
     return 0;
 }
 
-static int has_plain_version(const struct plain_file *file) {
+static int has_valid_version(const struct small_entry *file) {
     uint64_t writer = get_big_endian(file->packed + DOT_AT, 8), write = get_big_endian(file->packed + DOT_AT + 8, 8);
     uint64_t before = 0, included = 0;
     for (size_t at = 0; at < file->dot_count; at++) {
@@ -72,37 +72,40 @@ static int has_plain_version(const struct plain_file *file) {
         if (replica == writer) included = counter;
         before = replica;
     }
-    return write % POINTER_STRIDE && write <= included;
+    return write && write <= included;
 }
 
-static int has_plain_content(const struct plain_file *file) {
+static int has_small_content(const struct small_entry *file) {
     uint64_t xattrs = get_big_endian(file->packed + XATTRS_AT, 2), chunks = get_big_endian(file->packed + CHUNKS_AT, 4);
-    if (file->is_deleted)
-        return xattrs == 1 && !chunks && file->size <= UINT32_MAX && !memcmp(file->chunk, BEFORE_NAME, NAME_AT);
+    if (file->is_deleted) return !chunks && (!xattrs || (xattrs == 1 && !memcmp(file->chunk, BEFORE_NAME, NAME_AT)));
     return file->packed[KIND_AT] == FILE_KIND && !xattrs && chunks == (file->size != 0) && file->size <= MAX_SMALL_FILE &&
            (!file->size || get_big_endian(file->chunk + DIGEST_SIZE, 4) == file->size);
 }
 
-/* Whether an object is a plain entry in packed form. It never sets an error. */
-static int parse_plain(PyObject *object, struct plain_file *file) {
+/* Whether an object is a small entry in packed form. It never sets an error. */
+static int parse_small(PyObject *object, struct small_entry *file) {
     if (!PyBytes_CheckExact(object) || Py_SIZE(object) < HEAD_SIZE) return 0;
     const uint8_t *head = file->packed = (const uint8_t *)PyBytes_AsString(object);
     file->length = Py_SIZE(object), file->size = get_big_endian(head + SIZE_AT, 8);
     file->path_length = get_big_endian(head + PATH_LENGTH_AT, 2), file->author_length = head[AUTHOR_LENGTH_AT];
     file->dot_count = head[DOTS_AT], file->is_deleted = head[KIND_AT] == TOMBSTONE_KIND;
-    file->chunk_length = file->is_deleted ? ATTRIBUTE_SIZE : file->size ? CHUNK_RECORD_SIZE : 0;
+    if (file->is_deleted) file->chunk_length = get_big_endian(head + XATTRS_AT, 2) ? ATTRIBUTE_SIZE : 0;
+    else file->chunk_length = file->size ? CHUNK_RECORD_SIZE : 0;
+    file->is_plain = get_big_endian(head + DOT_AT + 8, 8) % POINTER_STRIDE &&
+                     (!file->is_deleted || (file->chunk_length && file->size <= UINT32_MAX));
     size_t tail = file->path_length + file->author_length + file->dot_count * DOT_SIZE + file->chunk_length;
     if (head[0] != FORMAT || file->length != HEAD_SIZE + tail) return 0;
     file->path = head + HEAD_SIZE, file->author = file->path + file->path_length;
     file->dots = file->author + file->author_length, file->chunk = file->dots + file->dot_count * DOT_SIZE;
-    uint64_t mode = get_big_endian(head + MODE_AT, 2);
-    return mode <= 0777 && (mode & 077 || file->dot_count == 1) && get_big_endian(head + UID_AT, 4) != UINT32_MAX &&
+    return get_big_endian(head + MODE_AT, 2) <= 0777 && get_big_endian(head + UID_AT, 4) != UINT32_MAX &&
            get_big_endian(head + GID_AT, 4) != UINT32_MAX && get_big_endian(head + SECONDS_AT, 8) < MAX_SECONDS &&
            get_big_endian(head + NS_AT, 4) < SECOND && !get_big_endian(head + RDEV_AT, 8) &&
-           !get_big_endian(head + TARGET_LENGTH_AT, 2) && !head[GROUP_LENGTH_AT] && has_plain_content(file) &&
-           is_ascii(file->author, file->author_length) && file->dot_count <= MAX_DOTS && has_plain_version(file) &&
-           has_plain_path(file);
+           !get_big_endian(head + TARGET_LENGTH_AT, 2) && !head[GROUP_LENGTH_AT] && has_small_content(file) &&
+           is_ascii(file->author, file->author_length) && file->dot_count <= MAX_DOTS && has_valid_version(file) &&
+           has_ordinary_path(file);
 }
+
+static int parse_plain(PyObject *object, struct small_entry *file) { return parse_small(object, file) && file->is_plain; }
 
 static int has_bytes(PyObject *object, const uint8_t *data, size_t length) {
     return object && (size_t)PyBytes_Size(object) == length && !memcmp(PyBytes_AsString(object), data, length);
@@ -124,15 +127,15 @@ PyObject *pack_scanned(const char *prefix, const char *name, const struct stat *
     return new_bytes(packed, to - packed);
 }
 
-/* --- inspect_entries, highest_counters --- */
+/* --- inspect_entries, inspect_small, highest_counters --- */
 
-PyObject *inspect_entries(PyObject *Py_UNUSED(module), PyObject *sequence) {
+static PyObject *inspect(PyObject *sequence, int (*parse)(PyObject *, struct small_entry *)) {
     PyObject *held = PySequence_Tuple(sequence), *columns = held ? Py_BuildValue("([][][][])") : NULL, *author = NULL;
     PyObject *lists[4] = {0};
     for (int at = 0; columns && at < 4; at++) lists[at] = PyTuple_GetItem(columns, at);
-    struct plain_file file, last = {0};
+    struct small_entry file, last = {0};
     for (Py_ssize_t at = 0; columns && at < PyTuple_Size(held); at++) {
-        int is_plain = parse_plain(PyTuple_GetItem(held, at), &file);
+        int is_plain = parse(PyTuple_GetItem(held, at), &file);
         if (is_plain && (!author || file.author_length != last.author_length ||
                          memcmp(file.author, last.author, file.author_length))) {
             Py_XDECREF(author);
@@ -149,6 +152,10 @@ PyObject *inspect_entries(PyObject *Py_UNUSED(module), PyObject *sequence) {
     return columns;
 }
 
+PyObject *inspect_entries(PyObject *Py_UNUSED(module), PyObject *sequence) { return inspect(sequence, parse_plain); }
+
+PyObject *inspect_small(PyObject *Py_UNUSED(module), PyObject *sequence) { return inspect(sequence, parse_small); }
+
 static int raise_counter(PyObject *highest, uint64_t replica, uint64_t counter) {
     PyObject *key = PyLong_FromUnsignedLongLong(replica), *value = PyLong_FromUnsignedLongLong(counter);
     PyObject *known = key && value ? PyDict_GetItem(highest, key) : NULL;
@@ -162,7 +169,7 @@ static int raise_counter(PyObject *highest, uint64_t replica, uint64_t counter) 
 PyObject *highest_counters(PyObject *Py_UNUSED(module), PyObject *sequence) {
     PyObject *held = PySequence_Tuple(sequence), *highest = held ? PyDict_New() : NULL;
     for (Py_ssize_t at = 0; highest && at < PyTuple_Size(held); at++) {
-        struct plain_file file;
+        struct small_entry file;
         if (!parse_plain(PyTuple_GetItem(held, at), &file)) continue;
         for (const uint8_t *dot = file.dots; highest && dot < file.chunk; dot += DOT_SIZE)
             if (raise_counter(highest, get_big_endian(dot, 8), get_big_endian(dot + 8, 8))) Py_CLEAR(highest);
@@ -179,7 +186,7 @@ enum {
 };
 
 /* Whether a file's version vector includes these dots. Big-endian numbers compare as their bytes do. */
-static int includes(const struct plain_file *file, const uint8_t *dots, size_t count) {
+static int includes(const struct small_entry *file, const uint8_t *dots, size_t count) {
     const uint8_t *own = file->dots;
     for (; count--; dots += DOT_SIZE) {
         while (own < file->chunk && memcmp(own, dots, 8) < 0) own += DOT_SIZE;
@@ -188,8 +195,13 @@ static int includes(const struct plain_file *file, const uint8_t *dots, size_t c
     return 1;
 }
 
-static uint8_t compare_files(const struct plain_file *a, const struct plain_file *b) {
+static int merges_simply(const struct small_entry *file) {
+    return file->is_plain && (get_big_endian(file->packed + MODE_AT, 2) & 077 || file->dot_count == 1);
+}
+
+static uint8_t compare_files(const struct small_entry *a, const struct small_entry *b) {
     int covers = includes(a, b->dots, b->dot_count), is_covered = includes(b, a->dots, a->dot_count);
+    if (!covers && !is_covered && !(merges_simply(a) && merges_simply(b))) return 0;
 #define SAME(at, size) !memcmp(a->packed + (at), b->packed + (at), size)
     return IDENTICAL * (a->length == b->length && SAME(0, a->length)) | AFTER * (covers && !is_covered) |
            BEFORE * (is_covered && !covers) |
@@ -199,11 +211,11 @@ static uint8_t compare_files(const struct plain_file *a, const struct plain_file
            SAME_RIGHTS * SAME(KIND_AT, OWNERS_SIZE);
 }
 
-static PyObject *flags_of(const struct plain_file *a, const struct plain_file *b) {
+static PyObject *flags_of(const struct small_entry *a, const struct small_entry *b) {
     return PyLong_FromLong(a ? compare_files(a, b) : 0);
 }
 
-static PyObject *joined(const struct plain_file *a, const struct plain_file *b) {
+static PyObject *joined(const struct small_entry *a, const struct small_entry *b) {
     if (!a) return Py_NewRef(Py_None);
     uint8_t packed[HEAD_SIZE + MAX_PATH + 255 + 2 * MAX_DOTS * DOT_SIZE + ATTRIBUTE_SIZE];
     uint8_t *dots = mempcpy(packed, a->packed, a->dots - a->packed), *to = dots;
@@ -217,17 +229,17 @@ static PyObject *joined(const struct plain_file *a, const struct plain_file *b) 
     return new_bytes(packed, (uint8_t *)mempcpy(to, a->chunk, a->chunk_length) - packed);
 }
 
-/* The list of results for two sequences. `result` gets NULL for a pair that are not two plain entries. */
+/* The list of results for two sequences. `result` gets NULL unless both of a pair are small entries. */
 static PyObject *for_each_pair(PyObject *args,
-                               PyObject *(*result)(const struct plain_file *, const struct plain_file *)) {
+                               PyObject *(*result)(const struct small_entry *, const struct small_entry *)) {
     PyObject *first, *second, *results = NULL;
     if (!PyArg_ParseTuple(args, "OO", &first, &second) || !(first = PySequence_Tuple(first))) return NULL;
     if ((second = PySequence_Tuple(second)))
         results = PyTuple_Size(first) == PyTuple_Size(second) ? PyList_New(0) : value_error("one list is longer");
     for (Py_ssize_t at = 0; results && at < PyTuple_Size(first); at++) {
-        struct plain_file a, b;
-        int are_plain = parse_plain(PyTuple_GetItem(first, at), &a) && parse_plain(PyTuple_GetItem(second, at), &b);
-        if (append(results, result(are_plain ? &a : NULL, &b))) Py_CLEAR(results);
+        struct small_entry a, b;
+        int are_small = parse_small(PyTuple_GetItem(first, at), &a) && parse_small(PyTuple_GetItem(second, at), &b);
+        if (append(results, result(are_small ? &a : NULL, &b))) Py_CLEAR(results);
     }
     Py_XDECREF(second);
     Py_DECREF(first);
@@ -274,26 +286,27 @@ PyObject *by_directory(PyObject *Py_UNUSED(module), PyObject *sequence) {
 
 /* --- make_records, expand_records --- */
 
-/* Write a file's record but for its number, and its common part. Returns 0 if it has no narrow record. */
-static size_t split_entry(const struct plain_file *file, uint8_t *record, uint8_t *common) {
+/* Write a file's record but for its number, and its common part. Returns 0 if it has no short record. */
+static size_t split_entry(const struct small_entry *file, uint8_t *record, uint8_t *common) {
     size_t count = file->dot_count, writer = 0;
     if (count > MAX_REPLICAS) return 0;
     while (writer < count && memcmp(file->dots + writer * DOT_SIZE, file->packed + DOT_AT, DOT_SIZE)) writer++;
     if (writer == count) return 0;
     memcpy(common, file->packed + KIND_AT, OWNERS_SIZE);
-    common[WRITER_AT] = writer, common[WIDE_AT] = 0, common[REPLICAS_AT] = count;
+    uint64_t bits = file->size;
+    for (size_t at = 0; at < count; at++) bits |= get_big_endian(file->dots + at * DOT_SIZE + 8, 8);
+    int width = bits > UINT32_MAX ? 8 : 4;
+    common[WRITER_AT] = writer, common[WIDE_AT] = width == 8, common[REPLICAS_AT] = count;
     memcpy(common + COMMON_SIZE + 8 * count, file->author, file->author_length);
     memcpy(record + RECORD_TIME_AT, file->packed + SECONDS_AT, 12);
-    put_big_endian(record + RECORD_SIZE_AT, file->size, 4);
+    uint8_t *to = put_big_endian(record + RECORD_SIZE_AT, file->size, width);
     for (size_t at = 0; at < count; at++) {
         const uint8_t *dot = file->dots + at * DOT_SIZE;
-        if (get_big_endian(dot + 8, 4)) return 0;
-        memcpy(common + COMMON_SIZE + 8 * at, dot, 8), memcpy(record + RECORD_COUNTERS_AT + 4 * at, dot + 12, 4);
+        memcpy(common + COMMON_SIZE + 8 * at, dot, 8), to = mempcpy(to, dot + DOT_SIZE - width, width);
     }
-    size_t length = RECORD_COUNTERS_AT + 4 * count;
-    if (file->is_deleted) memcpy(record + length, file->chunk + NAME_AT, NAME_SIZE), length += NAME_SIZE;
-    else if (file->size) memcpy(record + length, file->chunk, DIGEST_SIZE), length += DIGEST_SIZE;
-    return length;
+    if (file->chunk_length && file->is_deleted) to = mempcpy(to, file->chunk + NAME_AT, NAME_SIZE);
+    else if (file->chunk_length) to = mempcpy(to, file->chunk, DIGEST_SIZE);
+    return to - record;
 }
 
 /* Returns -1 on errors. */
@@ -308,7 +321,7 @@ static long number_of(PyObject *numbers, PyObject *key) {
     return number;
 }
 
-static int add_record(PyObject *runs, const struct plain_file *file, const uint8_t *record, size_t length) {
+static int add_record(PyObject *runs, const struct small_entry *file, const uint8_t *record, size_t length) {
     uint8_t digest[DIGEST_SIZE];
     blake3(file->packed, file->length, digest);
     PyObject *run = run_of(runs, file->path, file->name, 3);
@@ -325,10 +338,10 @@ PyObject *make_records(PyObject *Py_UNUSED(module), PyObject *args) {
     long number = NO_NUMBER;
     int failed = !held || !runs || !others;
     for (Py_ssize_t at = 0; !failed && at < PyTuple_Size(held); at++) {
-        uint8_t record[RECORD_COUNTERS_AT + 4 * MAX_REPLICAS + DIGEST_SIZE], common[COMMON_SIZE + 8 * MAX_REPLICAS + 255];
-        struct plain_file file;
+        uint8_t record[RECORD_SIZE_AT + 8 + 8 * MAX_REPLICAS + DIGEST_SIZE], common[COMMON_SIZE + 8 * MAX_REPLICAS + 255];
+        struct small_entry file;
         PyObject *packed = PyTuple_GetItem(held, at);
-        size_t length = parse_plain(packed, &file) ? split_entry(&file, record, common) : 0;
+        size_t length = parse_small(packed, &file) ? split_entry(&file, record, common) : 0;
         if (length && !has_bytes(key, common, COMMON_SIZE + 8 * file.dot_count + file.author_length)) {
             Py_XDECREF(key);
             key = new_bytes(common, COMMON_SIZE + 8 * file.dot_count + file.author_length);
@@ -356,17 +369,18 @@ static PyObject *expand_record(PyObject *path_object, PyObject *record_object, P
         PyBytes_AsStringAndSize(record_object, &bytes, &length))
         return NULL;
     const uint8_t *record = (const uint8_t *)bytes;
-    if (path_length > MAX_PATH || length < RECORD_COUNTERS_AT ||
-        get_big_endian(record, 2) >= (uint64_t)PyList_Size(commons))
+    if (path_length > MAX_PATH || length < RECORD_SIZE_AT || get_big_endian(record, 2) >= (uint64_t)PyList_Size(commons))
         return Py_NewRef(Py_None);
     if (PyBytes_AsStringAndSize(PyList_GetItem(commons, get_big_endian(record, 2)), &bytes, &common_length)) return NULL;
     const uint8_t *common = (const uint8_t *)bytes;
-    if (common_length < COMMON_SIZE || common[0] > FILE_KIND || common[WIDE_AT]) return Py_NewRef(Py_None);
+    if (common_length < COMMON_SIZE || common[0] > FILE_KIND) return Py_NewRef(Py_None);
     Py_ssize_t count = common[REPLICAS_AT], author_length = common_length - COMMON_SIZE - 8 * count;
-    uint64_t size = get_big_endian(record + RECORD_SIZE_AT, 4);
-    int is_deleted = common[0] == TOMBSTONE_KIND;
-    if (count > MAX_REPLICAS || common[WRITER_AT] >= count || author_length < 0 || author_length > 255 ||
-        length != RECORD_COUNTERS_AT + 4 * count + (is_deleted ? NAME_SIZE : size ? DIGEST_SIZE : 0))
+    int width = common[WIDE_AT] ? 8 : 4, is_deleted = common[0] == TOMBSTONE_KIND;
+    Py_ssize_t rest = length - RECORD_SIZE_AT - width * (1 + count);
+    if (count > MAX_REPLICAS || common[WRITER_AT] >= count || author_length < 0 || author_length > 255 || rest < 0)
+        return Py_NewRef(Py_None);
+    uint64_t size = get_big_endian(record + RECORD_SIZE_AT, width);
+    if (is_deleted ? rest && rest != NAME_SIZE : size > UINT32_MAX || rest != (size ? DIGEST_SIZE : 0))
         return Py_NewRef(Py_None);
 
     uint8_t packed[HEAD_SIZE + MAX_PATH + 255 + MAX_REPLICAS * DOT_SIZE + ATTRIBUTE_SIZE], *to = packed + HEAD_SIZE;
@@ -374,15 +388,15 @@ static PyObject *expand_record(PyObject *path_object, PyObject *record_object, P
     packed[0] = FORMAT, packed[AUTHOR_LENGTH_AT] = author_length, packed[DOTS_AT] = count;
     memcpy(packed + KIND_AT, common, OWNERS_SIZE), memcpy(packed + SECONDS_AT, record + RECORD_TIME_AT, 12);
     put_big_endian(packed + SIZE_AT, size, 8), put_big_endian(packed + PATH_LENGTH_AT, path_length, 2);
-    put_big_endian(packed + XATTRS_AT, is_deleted, 2), put_big_endian(packed + CHUNKS_AT, size && !is_deleted, 4);
+    put_big_endian(packed + XATTRS_AT, is_deleted && rest, 2), put_big_endian(packed + CHUNKS_AT, size && !is_deleted, 4);
     to = mempcpy(mempcpy(to, path, path_length), common + COMMON_SIZE + 8 * count, author_length);
     for (Py_ssize_t at = 0; at < count; at++) {
         to = mempcpy(to, common + COMMON_SIZE + 8 * at, 8);
-        to = put_big_endian(to, get_big_endian(record + RECORD_COUNTERS_AT + 4 * at, 4), 8);
+        to = put_big_endian(to, get_big_endian(record + RECORD_SIZE_AT + width * (1 + at), width), 8);
         if (at == common[WRITER_AT]) memcpy(packed + DOT_AT, to - DOT_SIZE, DOT_SIZE);
     }
-    if (is_deleted) to = mempcpy(mempcpy(to, BEFORE_NAME, NAME_AT), record + length - NAME_SIZE, NAME_SIZE);
-    else if (size) to = put_big_endian(mempcpy(to, record + length - DIGEST_SIZE, DIGEST_SIZE), size, 4);
+    if (is_deleted && rest) to = mempcpy(mempcpy(to, BEFORE_NAME, NAME_AT), record + length - NAME_SIZE, NAME_SIZE);
+    else if (rest) to = put_big_endian(mempcpy(to, record + length - DIGEST_SIZE, DIGEST_SIZE), size, 4);
     return new_bytes(packed, to - packed);
 }
 

@@ -1,9 +1,10 @@
 """The Python twins of entries.c and blake3.c: loops over packed entries (see modtree/codec).
 
-A *plain file* is a valid entry that no rule of the protocol treats specially. It is a regular file of at most one small
-chunk, without extended attributes, hard links or set-id bits. It is no pointer, has no conflict copy's name, and can't
-have been restricted (`modtree.opened_directory`). A *plain deletion* is the same but for its kind: a tombstone that is
-no move, and whose only attribute names the deleted content. Both are *plain entries*. The loops hand any other back.
+A *small entry* is a valid entry without hard links, set-id bits or a conflict copy's name: a regular file of at most
+one small chunk without extended attributes, or a tombstone that has at most the attribute for the deleted content.
+
+A *plain entry* is a small one that no rule of the protocol treats specially: a *plain file*, which is no pointer, or a
+*plain deletion*, which is no pointer and names its content. The loops hand any other back.
 """
 
 from __future__ import annotations
@@ -30,19 +31,19 @@ NO_DOT = (0, 1)
 """Stands for the dot of a scanned file until the node has given it one."""
 _HEAD = struct.Struct(">BBHIIqIQQQQHHBBBHI")
 _DOT = struct.Struct(">QQ")
-_RECORD = struct.Struct(">H12sI")
+_RECORD = struct.Struct(">H12s")
 _OWNERS, _TIME, _DOTS_AT = slice(1, 12), slice(12, 24), 62
 _FORMAT = _FILE = 1
 _TOMBSTONE, _NAME = 0, 16
 BEFORE_NAME = b"\0\x13\0\0\0\x10user.l2sync.content"
 """The packed attribute of a tombstone that names the deleted content, up to its value."""
 _DIGEST, _CHUNK_RECORD, _COMMON = 32, 36, 14
-_MAX_NAME, _MAX_PATH, _MAX_DEPTH, _MAX_DOTS, _MAX_REPLICAS = 255, 4095, 128, 126, 4
+_MAX_NAME, _MAX_PATH, _MAX_DEPTH, _MAX_DOTS, _MAX_REPLICAS = 255, 4095, 128, 126, 12
 _POINTER_STRIDE, _NO_OWNER, _NO_NUMBER = 256, 0xFFFFFFFF, 0xFFFE
 _NO_NAMES = frozenset((b"", b".", b".."))
 
 
-class _PlainFile(NamedTuple):
+class _SmallEntry(NamedTuple):
     """If ``is_deleted``, ``chunks`` is the attribute, and ``size`` the time of the deletion."""
 
     is_deleted: bool
@@ -52,9 +53,24 @@ class _PlainFile(NamedTuple):
     author: bytes
     dot: tuple[int, int]
     dots: list[tuple[int, int]]
+    mode: int
+
+    @property
+    def is_plain(self) -> bool:
+        is_named = not self.is_deleted or (bool(self.chunks) and not self.size >> 32)
+        return is_named and self.dot[1] % _POINTER_STRIDE != 0
+
+    @property
+    def merges_simply(self) -> bool:
+        """Whether it is plain, and can't have been restricted (`modtree.restriction_marks`)."""
+        return self.is_plain and bool(self.mode & 0o077 or len(self.dots) == 1)
 
 
-def _parse_plain(packed: object) -> _PlainFile | None:
+def _parse_plain(packed: object) -> _SmallEntry | None:
+    return file if (file := _parse_small(packed)) and file.is_plain else None
+
+
+def _parse_small(packed: object) -> _SmallEntry | None:
     if type(packed) is not bytes or len(packed) < _HEAD.size:
         return None
     (
@@ -66,7 +82,7 @@ def _parse_plain(packed: object) -> _PlainFile | None:
     chunk_at = dots_at + count * _DOT.size
     is_deleted, tail = kind == _TOMBSTONE, packed[chunk_at:]
     if is_deleted:
-        has_content = (xattrs, chunks, tail[:-_NAME]) == (1, 0, BEFORE_NAME) and not size >> 32
+        has_content = (xattrs, chunks, tail[:-_NAME]) == (1, 0, BEFORE_NAME) or not (xattrs or chunks or tail)
     else:
         has_size = int.from_bytes(tail[_DIGEST:], "big") == size <= MAX_SMALL_FILE
         has_content = has_size and (kind, xattrs, chunks, len(tail)) == (_FILE, 0, size > 0, _CHUNK_RECORD * (size > 0))
@@ -74,21 +90,21 @@ def _parse_plain(packed: object) -> _PlainFile | None:
         return None
     if rdev or target_length or group_length or _NO_OWNER in (uid, gid):
         return None
-    if mode > 0o777 or not (mode & 0o077 or count == 1) or not 0 <= seconds < MAX_SECONDS or ns >= _SECOND:
+    if mode > 0o777 or not 0 <= seconds < MAX_SECONDS or ns >= _SECOND:
         return None
     dots, author = list(_DOT.iter_unpack(packed[dots_at:chunk_at])), packed[author_at:dots_at]
-    file = _PlainFile(is_deleted, packed[_HEAD.size : author_at], size, tail, author, (replica, counter), dots)
-    return file if author.isascii() and _has_plain_version(file) and _is_plain_path(file.path) else None
+    file = _SmallEntry(is_deleted, packed[_HEAD.size : author_at], size, tail, author, (replica, counter), dots, mode)
+    return file if author.isascii() and _has_valid_version(file) and _is_ordinary_path(file.path) else None
 
 
-def _has_plain_version(file: _PlainFile) -> bool:
+def _has_valid_version(file: _SmallEntry) -> bool:
     counters, (replica, counter) = dict(file.dots), file.dot
-    if not (counter % _POINTER_STRIDE and counter <= counters.get(replica, 0)) or len(counters) > _MAX_DOTS:
+    if not 0 < counter <= counters.get(replica, 0) or len(counters) > _MAX_DOTS:
         return False
     return sorted(counters.items()) == file.dots and min(counters.values()) > 0 and max(counters.values()) < 1 << 63
 
 
-def _is_plain_path(path: bytes) -> bool:
+def _is_ordinary_path(path: bytes) -> bool:
     names = path.split(b"/")
     if len(path) > _MAX_PATH or len(names) > _MAX_DEPTH or 0 in path or not _NO_NAMES.isdisjoint(names):
         return False
@@ -116,7 +132,15 @@ def inspect_entries(entries: Iterable[object], /) -> tuple[list[Any], list[Any],
 
     A deletion has the size 0, and None as its chunk list.
     """
-    files = list(map(_parse_plain, entries))
+    return _columns(list(map(_parse_plain, entries)))
+
+
+def inspect_small(entries: Iterable[object], /) -> tuple[list[Any], list[Any], list[Any], list[Any]]:
+    """As `inspect_entries`, for all small entries."""
+    return _columns(list(map(_parse_small, entries)))
+
+
+def _columns(files: list[_SmallEntry | None]) -> tuple[list[Any], list[Any], list[Any], list[Any]]:
     return (
         [file and file.path for file in files],
         [file and file.size * (not file.is_deleted) for file in files],
@@ -135,8 +159,9 @@ def highest_counters(entries: Iterable[object], /) -> dict[int, int]:
 
 
 def compare_entries(entries: Iterable[object], others: Iterable[object], /) -> bytes:
-    """Compare two packed plain entries at each position. Returns a byte of flags for each pair; 0 for any other pair.
+    """Compare two packed small entries at each position. Returns a byte of flags for each pair.
 
+    That is 0 for any other pair, and for concurrent vectors unless both entries are `merges_simply`.
     `AFTER`: the entry's version vector includes the other's, and more. `BEFORE`: the reverse. `INDEPENDENT`: neither
     includes the other's dot. `SAME_RIGHTS`: kind, mode, user and group are equal. `IDENTICAL`: all bytes are.
     """
@@ -144,10 +169,12 @@ def compare_entries(entries: Iterable[object], others: Iterable[object], /) -> b
 
 
 def _compare(packed: Any, other: Any) -> int:
-    a, b = _parse_plain(packed), _parse_plain(other)
+    a, b = _parse_small(packed), _parse_small(other)
     if a is None or b is None:
         return 0
     covers, is_covered = _includes(a, b.dots), _includes(b, a.dots)
+    if not (covers or is_covered or (a.merges_simply and b.merges_simply)):
+        return 0
     facts = {
         IDENTICAL: packed == other,
         AFTER: covers and not is_covered,
@@ -161,18 +188,18 @@ def _compare(packed: Any, other: Any) -> int:
     return sum(flag for flag, holds in facts.items() if holds)
 
 
-def _includes(file: _PlainFile, dots: list[tuple[int, int]]) -> bool:
+def _includes(file: _SmallEntry, dots: list[tuple[int, int]]) -> bool:
     counters = dict(file.dots)
     return all(counters.get(replica, 0) >= counter for replica, counter in dots)
 
 
 def join_versions(entries: Iterable[object], others: Iterable[object], /) -> list[bytes | None]:
-    """Each packed plain entry with the join of its version vector and the other's; None for any other pair."""
+    """Each packed small entry with the join of its version vector and the other's; None for any other pair."""
     return [_join(*pair) for pair in zip(entries, others, strict=True)]
 
 
 def _join(packed: Any, other: Any) -> bytes | None:
-    a, b = _parse_plain(packed), _parse_plain(other)
+    a, b = _parse_small(packed), _parse_small(other)
     if a is None or b is None:
         return None
     dots = [_DOT.pack(*dot) for dot in dict(sorted(a.dots + b.dots)).items()]
@@ -189,13 +216,13 @@ def by_directory(paths: Iterable[bytes], /) -> list[tuple[bytes, list[bytes]]]:
 def make_records(
     entries: Iterable[bytes], numbers: Mapping[bytes, int | None], /
 ) -> tuple[list[Run], int, list[bytes]]:
-    """Make the narrow records (see modtree/compact/records) and the digests of plain entries, in runs with one parent.
+    """Make the short records (see modtree/compact/records) and the digests of small entries, in runs with one parent.
 
     Also returns the files' size, and the other entries. ``numbers``: that of each common part; None if it gets none.
     """
     runs, size, others = list[Run](), 0, list[bytes]()
     for packed in entries:
-        file = _parse_plain(packed)
+        file = _parse_small(packed)
         if file is None or (record := _record_of(packed, file, numbers)) is None:
             others.append(packed)
             continue
@@ -209,23 +236,29 @@ def make_records(
     return runs, size, others
 
 
-def _record_of(packed: bytes, file: _PlainFile, numbers: Mapping[bytes, int | None]) -> bytes | None:
+def _record_of(packed: bytes, file: _SmallEntry, numbers: Mapping[bytes, int | None]) -> bytes | None:
     (replicas, counters), count = zip(*file.dots, strict=True), len(file.dots)
-    if count > _MAX_REPLICAS or file.dot not in file.dots or max(counters) >> 32:
+    if count > _MAX_REPLICAS or file.dot not in file.dots:
         return None
-    shape = struct.pack(f">BBB{count}Q", file.dots.index(file.dot), 0, count, *replicas)
+    is_wide = max(file.size, *counters) >> 32 > 0
+    shape = struct.pack(f">BBB{count}Q", file.dots.index(file.dot), is_wide, count, *replicas)
     if (number := numbers[packed[_OWNERS] + shape + file.author]) is None:
         return None
     if not 0 <= number < _NO_NUMBER:
         raise ValueError("a number beyond its bounds")
     content = file.chunks[-_NAME:] if file.is_deleted else file.chunks[:_DIGEST]
-    return _RECORD.pack(number, packed[_TIME], file.size) + struct.pack(f">{count}I", *counters) + content
+    return _RECORD.pack(number, packed[_TIME]) + _numbers(count, is_wide).pack(file.size, *counters) + content
+
+
+def _numbers(count: int, is_wide: bool) -> struct.Struct:
+    """A record's size and its counters."""
+    return struct.Struct(f">{1 + count}{'Q' if is_wide else 'I'}")
 
 
 def expand_records(paths: list[Any], records: list[bytes], commons: list[bytes], /) -> list[bytes | None]:
-    """The packed entry of each path, by its record; None unless that is the narrow record of a regular file.
+    """The packed entry of each path, by its record; None unless that is a short record of a file or a tombstone.
 
-    A tombstone that names the deleted content counts as one. ``commons``: the common parts, by their numbers.
+    ``commons``: the common parts, by their numbers.
     """
     return [_expand_record(path, record, commons) for path, record in zip(paths, records, strict=True)]
 
@@ -233,24 +266,27 @@ def expand_records(paths: list[Any], records: list[bytes], commons: list[bytes],
 def _expand_record(path: bytes, record: bytes, commons: list[bytes]) -> bytes | None:
     if len(path) > _MAX_PATH or len(record) < _RECORD.size:
         return None
-    number, time, size = _RECORD.unpack_from(record)
+    number, time = _RECORD.unpack_from(record)
     if number >= len(commons) or len(common := commons[number]) < _COMMON or common[0] > _FILE:
         return None
     writer, wide, count = common[_COMMON - 3 : _COMMON]
-    author_at, hash_at = _COMMON + 8 * count, _RECORD.size + 4 * count
-    if wide or not writer < count <= _MAX_REPLICAS or not 0 <= len(common) - author_at <= _MAX_NAME:
+    author_at, numbers = _COMMON + 8 * count, _numbers(count, wide > 0)
+    if not writer < count <= _MAX_REPLICAS or not 0 <= len(common) - author_at <= _MAX_NAME:
         return None
-    is_deleted = common[0] == _TOMBSTONE
-    if len(record) != hash_at + (_NAME if is_deleted else _DIGEST * (size > 0)):
+    if len(record) < (hash_at := _RECORD.size + numbers.size):
         return None
-    replicas = struct.unpack_from(f">{count}Q", common, _COMMON)
-    dots = list(map(_DOT.pack, replicas, struct.unpack_from(f">{count}I", record, _RECORD.size)))
-    lengths = struct.pack(
-        ">HHBBBHI", len(path), 0, len(common) - author_at, 0, count, is_deleted, size > 0 and not is_deleted
-    )
+    (size, *counters), content = numbers.unpack_from(record, _RECORD.size), record[hash_at:]
+    if is_deleted := common[0] == _TOMBSTONE:
+        if len(content) not in (0, _NAME):
+            return None
+    elif size >> 32 or len(content) != _DIGEST * (size > 0):
+        return None
+    dots = list(map(_DOT.pack, struct.unpack_from(f">{count}Q", common, _COMMON), counters))
+    counts = is_deleted and bool(content), size > 0 and not is_deleted
+    lengths = struct.pack(">HHBBBHI", len(path), 0, len(common) - author_at, 0, count, *counts)
     head = bytes((_FORMAT,)), common[: _COMMON - 3], time, struct.pack(">QQ", size, 0), dots[writer], lengths
-    chunk = record[hash_at:] + size.to_bytes(4, "big") if size else b""
-    return b"".join((*head, path, common[author_at:], *dots, BEFORE_NAME + record[hash_at:] if is_deleted else chunk))
+    tail = content and (BEFORE_NAME + content if is_deleted else content + size.to_bytes(4, "big"))
+    return b"".join((*head, path, common[author_at:], *dots, tail))
 
 
 def bucket_digests(names: Sequence[bytes], digests: bytes, /) -> bytes:

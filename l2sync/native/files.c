@@ -1,5 +1,5 @@
 /* The system calls for many small files in one go. No name may lead out of its open directory.
- * The Python twins in files_twin.py, watch_twin.py and take_twin.py document each function. */
+ * The Python twins in files_twin.py, watch_twin.py, take_twin.py and rights_twin.py document each function. */
 #include "compiled.h"
 
 #include <dirent.h>
@@ -19,7 +19,7 @@ enum { READ = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, HOLD = O_PATH | O_
 struct item {
     const char *name, *new_name, *signature, *version, *record, *prefix;
     Py_buffer data;
-    long long mode, uid, gid, mtime_ns;
+    long long mode, uid, gid, mtime_ns, birth_ns;
     int done, exchange, ours, watch;
     struct stat status;
     uint8_t *content, chunk[CHUNK_RECORD_SIZE], our_signature[SIGNATURE_SIZE];
@@ -84,15 +84,19 @@ static int is_tuple(PyObject *object) {
 
 /* --- write_files --- */
 
-static int parse_file(PyObject *arguments, struct item *file) {
-    if (!is_tuple(arguments) || !PyArg_ParseTuple(arguments, "O&LLLLy*", child_name, &file->name, &file->mode,
-                                                  &file->uid, &file->gid, &file->mtime_ns, &file->data))
-        return 0;
+static int has_valid_attributes(const struct item *file) {
     /* To chown(2), the highest number means "as it is". */
     if (file->mode < 0 || file->mode > PERMISSIONS || file->uid < 0 || file->uid >= UINT32_MAX || file->gid < 0 ||
         file->gid >= UINT32_MAX || file->mtime_ns < 0)
         return value_error("an attribute beyond its bounds") != NULL;
     return 1;
+}
+
+static int parse_file(PyObject *arguments, struct item *file) {
+    return is_tuple(arguments) &&
+           PyArg_ParseTuple(arguments, "O&LLLLy*", child_name, &file->name, &file->mode, &file->uid, &file->gid,
+                            &file->mtime_ns, &file->data) &&
+           has_valid_attributes(file);
 }
 
 static int write_range(int fd, const char *data, Py_ssize_t start, Py_ssize_t end) {
@@ -278,12 +282,15 @@ static int is_since(struct timespec time, long long ns) {
 
 static int is_same_time(struct timespec a, struct timespec b) { return a.tv_sec == b.tv_sec && a.tv_nsec == b.tv_nsec; }
 
+static int is_same_status(const struct stat *a, const struct stat *b) {
+    return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_size == b->st_size && a->st_mode == b->st_mode &&
+           a->st_uid == b->st_uid && a->st_gid == b->st_gid && is_same_time(a->st_mtim, b->st_mtim) &&
+           is_same_time(a->st_ctim, b->st_ctim);
+}
+
 static int is_unchanged(int fd, const struct stat *before) {
     struct stat now;
-    return !fstat(fd, &now) && now.st_dev == before->st_dev && now.st_ino == before->st_ino &&
-           now.st_size == before->st_size && now.st_mode == before->st_mode && now.st_uid == before->st_uid &&
-           now.st_gid == before->st_gid && is_same_time(now.st_mtim, before->st_mtim) &&
-           is_same_time(now.st_ctim, before->st_ctim);
+    return !fstat(fd, &now) && is_same_status(&now, before);
 }
 
 /* See store/fs/leases.py. */
@@ -291,11 +298,14 @@ static int gets_lease(int fd) {
     return !fcntl(fd, F_SETSIG, SIGURG) && !fcntl(fd, F_SETLEASE, F_RDLCK) && !fcntl(fd, F_SETLEASE, F_UNLCK);
 }
 
-static int lacks_xattrs(int fd, const char *label) {
-    char names[64];
-    ssize_t size = flistxattr(fd, names, sizeof names);
+static int lists_only(const char *label, const char *names, ssize_t size) {
     if (size <= 0) return !size || errno == ENOTSUP;
     return (size_t)size == strlen(label) + 1 && !memcmp(names, label, size);
+}
+
+static int lacks_xattrs(int fd, const char *label) {
+    char names[64];
+    return lists_only(label, names, flistxattr(fd, names, sizeof names));
 }
 
 static int read_and_hash(int fd, struct item *file, off_t size, uint8_t chunk[CHUNK_RECORD_SIZE]) {
@@ -517,4 +527,102 @@ PyObject *take_files(PyObject *Py_UNUSED(module), PyObject *args) {
         (call.records >= 0 && !child_name(source, &call.source)))
         return NULL;
     return for_each(&(struct operation){call.records < 0 ? parse_retired : parse_kept, take_file, taken}, &call, files);
+}
+
+/* --- birth_times --- */
+
+static int read_birth(const struct call *call, struct item *file) {
+    struct statx found;
+    int flags = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
+    if (statx(call->directory, file->name, flags, STATX_INO | STATX_BTIME, &found) || !(found.stx_mask & STATX_BTIME) ||
+        found.stx_btime.tv_sec < 0 || found.stx_btime.tv_sec >= MAX_SECONDS)
+        return 0;
+    file->status.st_ino = found.stx_ino, file->birth_ns = found.stx_btime.tv_sec * SECOND + found.stx_btime.tv_nsec;
+    return 1;
+}
+
+static PyObject *birth_of(const struct item *file) {
+    return Py_BuildValue("KL", (unsigned long long)file->status.st_ino, file->birth_ns);
+}
+
+PyObject *birth_times(PyObject *Py_UNUSED(module), PyObject *args) {
+    struct call call = {0};
+    PyObject *names;
+    if (!PyArg_ParseTuple(args, "iO", &call.directory, &names)) return NULL;
+    return for_each(&(struct operation){parse_name, read_birth, birth_of}, &call, names);
+}
+
+/* --- set_rights --- */
+
+static int parse_rights(PyObject *arguments, struct item *file) {
+    Py_ssize_t size;
+    PyObject *signed_as;
+    char *signature;
+    if (!is_tuple(arguments) ||
+        !PyArg_ParseTuple(arguments, "O&OLLL", child_name, &file->name, &signed_as, &file->mode, &file->uid, &file->gid) ||
+        PyBytes_AsStringAndSize(signed_as, &signature, &size))
+        return 0;
+    file->signature = signature;
+    return has_valid_attributes(file) && (size == SIGNATURE_SIZE || value_error("no signature") != NULL);
+}
+
+static int is_bare(const char *path, const char *label) {
+    char names[64];
+    return lists_only(label, names, listxattr(path, names, sizeof names));
+}
+
+/* `path` leads to the inode, which has this status. */
+static int give_rights(const char *path, const struct stat *status, mode_t wanted, uid_t uid, gid_t gid) {
+    mode_t mode = status->st_mode & 07777;
+    if (status->st_uid != uid || status->st_gid != gid) {
+        if (mode & ~wanted && chmod(path, mode &= wanted)) return 0;
+        if (chown(path, uid, gid)) return 0;
+        if (status->st_uid != uid && status->st_uid != geteuid()) { /* until now, the old owner could change these */
+            if (removexattr(path, "system.posix_acl_access") && errno != ENODATA && errno != ENOTSUP) return 0;
+            return !chmod(path, wanted);
+        }
+    }
+    return mode == wanted || !chmod(path, wanted);
+}
+
+static int change_held(const struct call *call, struct item *file, int held, const char *path) {
+    if (fstat(held, &file->status) || !has_signature(file, 1) || !is_bare(path, call->label)) return 0;
+    struct stat before = file->status, now;
+    if (!give_rights(path, &before, file->mode, file->uid, file->gid)) {
+        if (!fstat(held, &now)) give_rights(path, &now, before.st_mode & 07777, before.st_uid, before.st_gid);
+        return 0;
+    }
+    /* From here on, attributes count too. Another number means that a write has ended the watch. */
+    int watch = inotify_add_watch(call->inotify, path, (ANY_CHANGE & ~IN_MASK_CREATE) | IN_MASK_ADD);
+    int is_quiet = watch == file->watch;
+    if (watch >= 0) file->watch = watch;
+    is_quiet = is_quiet && is_bare(path, call->label) && !fstat(held, &file->status);
+    before.st_mode = S_IFREG | file->mode, before.st_uid = file->uid, before.st_gid = file->gid;
+    before.st_ctim = file->status.st_ctim;
+    if (!is_quiet || !is_same_status(&file->status, &before)) remove_watch(call, file), file->watch = -1;
+    file->status = before;
+    return 1;
+}
+
+static int change_rights(const struct call *call, struct item *file) {
+    int held = open_beneath(call->directory, file->name, HOLD), done = 0;
+    if (held < 0) return 0;
+    char path[32];
+    snprintf(path, sizeof path, "/proc/self/fd/%d", held);
+    if ((file->watch = inotify_add_watch(call->inotify, path, ANY_CHANGE & ~IN_ATTRIB)) >= 0 &&
+        !(done = change_held(call, file, held, path)))
+        remove_watch(call, file);
+    close(held);
+    return done;
+}
+
+static PyObject *changed(const struct item *file) {
+    return Py_BuildValue("Ni", signature_of(file), file->done ? file->watch : -1);
+}
+
+PyObject *set_rights(PyObject *Py_UNUSED(module), PyObject *args) {
+    struct call call = {0};
+    PyObject *files;
+    if (!PyArg_ParseTuple(args, "iOiy", &call.directory, &files, &call.inotify, &call.label)) return NULL;
+    return for_each(&(struct operation){parse_rights, change_rights, changed}, &call, files);
 }

@@ -37,7 +37,7 @@ _CREATE = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
 _OPENAT2 = 437
 _RESOLVE_NO_XDEV, _RESOLVE_NO_SYMLINKS, _RESOLVE_BENEATH = 0x01, 0x04, 0x08
-_SIGNATURE = struct.Struct(">QQqIqIIII")
+SIGNATURE = struct.Struct(">QQqIqIIII")
 _SECOND = 1_000_000_000
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -49,6 +49,12 @@ def check_name(name: bytes) -> None:
         raise ValueError("no name of a directory's child")
 
 
+def check_attributes(mode: int, uid: int, gid: int, mtime_ns: int) -> None:
+    """Raise ValueError unless the loops can give a file these attributes."""
+    if not (0 <= mode <= 0o777 and 0 <= uid < _NO_OWNER and 0 <= gid < _NO_OWNER and mtime_ns >= 0):
+        raise ValueError("an attribute beyond its bounds")
+
+
 def write_files(directory: int, files: Sequence[NewFile]) -> list[int | None]:
     """Create files with their content, owner, mode and time. Blocks of zeros become holes.
 
@@ -56,8 +62,7 @@ def write_files(directory: int, files: Sequence[NewFile]) -> list[int | None]:
     """
     for name, mode, uid, gid, mtime_ns, _ in files:
         check_name(name)
-        if not (0 <= mode <= 0o777 and 0 <= uid < _NO_OWNER and 0 <= gid < _NO_OWNER and mtime_ns >= 0):
-            raise ValueError("an attribute beyond its bounds")
+        check_attributes(mode, uid, gid, mtime_ns)
     return [_write_file(directory, *file) for file in files]
 
 
@@ -187,7 +192,7 @@ def signature(status: os.stat_result) -> bytes:
     """See store/fs/stat."""
     identity = (0, status.st_ino) if stat.S_ISDIR(status.st_mode) else (status.st_ino, status.st_size)
     times = (*divmod(status.st_mtime_ns, _SECOND), *divmod(status.st_ctime_ns, _SECOND))
-    return _SIGNATURE.pack(*identity, *times, status.st_mode, status.st_uid, status.st_gid)
+    return SIGNATURE.pack(*identity, *times, status.st_mode, status.st_uid, status.st_gid)
 
 
 def read_directory(directory: int) -> list[tuple[bytes, bool]]:
@@ -246,7 +251,7 @@ def _scan_file(
             return None
         if lease:
             take_lease(fd)
-        if _xattr_names(fd) not in ([], [os.fsdecode(label)]):
+        if not has_only_label(fd, label):
             return None
         content = os.pread(fd, size, 0) if size else b""
         if len(content) != size or signature(os.fstat(fd)) != signed:
@@ -265,13 +270,14 @@ def take_lease(fd: int) -> None:
     fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_UNLCK)
 
 
-def _xattr_names(fd: int) -> list[str]:
+def has_only_label(file: int | bytes, label: bytes) -> bool:
+    """Whether a file has no extended attribute but this one. Raises OSError."""
     try:
-        return os.listxattr(fd)
+        return os.listxattr(file) in ([], [os.fsdecode(label)])
     except OSError as error:
         if error.errno != errno.ENOTSUP:
             raise
-        return []
+        return True
 
 
 def _chunk_record(content: bytes) -> bytes:

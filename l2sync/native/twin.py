@@ -18,6 +18,7 @@ from .entries_twin import expand_records as expand_records
 from .entries_twin import hash_each as hash_each
 from .entries_twin import highest_counters as highest_counters
 from .entries_twin import inspect_entries as inspect_entries
+from .entries_twin import inspect_small as inspect_small
 from .entries_twin import join_versions as join_versions
 from .entries_twin import make_records as make_records
 from .files_twin import are_missing as are_missing
@@ -29,6 +30,8 @@ from .files_twin import rename_files as rename_files
 from .files_twin import scan_files as scan_files
 from .files_twin import write_files as write_files
 from .frame_run import HEADER_SIZE, LENGTH, SERIAL_AT, Buffer
+from .rights_twin import birth_times as birth_times
+from .rights_twin import set_rights as set_rights
 from .take_twin import take_files as take_files
 from .udp_twin import receive_datagrams as receive_datagrams
 from .udp_twin import send_datagrams as send_datagrams

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from .files_twin import check_name
 
-_ANY_CHANGE = 0x9000000E
+ANY_CHANGE = 0x9000000E
 """IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MASK_CREATE and IN_ONESHOT."""
-_DONT_FOLLOW = 0x02000000
+IN_ATTRIB, IN_MASK_CREATE, IN_MASK_ADD, _DONT_FOLLOW = 0x4, 0x10000000, 0x20000000, 0x02000000
 
 _libc = ctypes.CDLL(None)
 
@@ -21,7 +21,8 @@ def add_watches(inotify: int, directory: int, names: Sequence[bytes]) -> list[in
     """
     for name in names:
         check_name(name)
-    return [add_watch(inotify, b"/proc/self/fd/%d/%s" % (directory, name), _DONT_FOLLOW) for name in names]
+    paths = (b"/proc/self/fd/%d/%s" % (directory, name) for name in names)
+    return [add_watch(inotify, path, ANY_CHANGE | _DONT_FOLLOW) for path in paths]
 
 
 def remove_watches(inotify: int, watches: Sequence[int]) -> list[bool]:
@@ -32,6 +33,6 @@ def remove_watches(inotify: int, watches: Sequence[int]) -> list[bool]:
     return [not _libc.inotify_rm_watch(inotify, watch) for watch in watches]
 
 
-def add_watch(inotify: int, path: bytes, flags: int = 0) -> int:
+def add_watch(inotify: int, path: bytes, mask: int = ANY_CHANGE) -> int:
     """As `add_watches`, for one path."""
-    return int(_libc.inotify_add_watch(inotify, path, ctypes.c_uint32(_ANY_CHANGE | flags)))
+    return int(_libc.inotify_add_watch(inotify, path, ctypes.c_uint32(mask)))

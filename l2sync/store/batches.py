@@ -19,13 +19,14 @@ from .commit.open_files import OpenFiles
 from .commit.outcomes import CommitResult, Refusal, outcomes_of, refusals
 from .fs.fsync import sync_tree
 from .fs.open_directories import Directories
-from .fs.stat import signed_size
+from .fs.stat import is_racy, signed_size
 from .fs.timestamp_granularity import flag_if_racy
 from .fs.tree_root import Beneath, System
 from .history.opened_directories import note_openings
 from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
 from .index.index import Index, Row
+from .index.index_rows import SignedEntries
 from .index.journal import Noted
 from .index.restricted_files import RestrictedFiles
 from .recovery.interrupted_commits import InterruptedCommits
@@ -214,7 +215,7 @@ class Batches:
         self.confinements.note_applied(targets.exceptions, result.applied)
         self.restricted.note(records.entries)
         self._scans.committed(records, applier.known)
-        self.arrivals.unconfirmed -= set(records.signed_paths())
+        self.arrivals.unconfirmed -= _confirmed(records)
         with suppress(Paused):  # the next operation raises it
             self._guard.changed()
         self._index.set_signatures(refreshed.items())
@@ -311,6 +312,12 @@ def _unused(batch: StagedBatch) -> list[TreePath]:
     untargeted = batch.by_content.keys() - batch.targeted
     files = batch.files.items() if batch.received and (untargeted or not batch.complete) else ()
     return [path for path, file in files if file.made and (file.left or file.chunks in untargeted)]
+
+
+def _confirmed(records: SignedEntries) -> set[TreePath]:
+    """The paths that were found as their entries say: deleted, or with a signature that is not racy."""
+    rows = zip(records.entries.paths, records.signatures, records.entries.deleted, strict=True)
+    return {path for path, sig, is_deleted in rows if (not is_racy(sig) if sig else is_deleted)}
 
 
 def _without(targets: PackedTargets, paths: Container[TreePath]) -> Iterator[Target]:

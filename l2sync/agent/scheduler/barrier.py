@@ -9,18 +9,29 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Set
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Kind, TreePath, ancestors, parent
 from l2sync.modtree.order import Change, changes_in_order
-from l2sync.modtree.packed_observations import PackedObservations
+from l2sync.modtree.packed_observations import PackedObservations, as_observation
 from l2sync.node import api
+
+
+class _PackedFile(NamedTuple):
+    """The `Change` of a file that stays packed."""
+
+    seen: bytes
+    moment: None = None
+
+
+_Held: TypeAlias = Change | _PackedFile
 
 
 @dataclass(slots=True)
 class HeldResults:
     """Results that wait for earlier changes, merged."""
 
-    changes: dict[TreePath, Change] = field(default_factory=dict)
+    changes: dict[TreePath, _Held] = field(default_factory=dict)
     events: list[api.Observed] = field(default_factory=list)
     """The events that they came in, without their observations. There is none before a scan's last part."""
     barrier: int | None = None
@@ -33,7 +44,7 @@ class HeldResults:
     """Directories that let in more people than before. They are reported together with what was deleted in them."""
     _rewritten: set[TreePath] = field(default_factory=set)
     """See `api.Observed`."""
-    _superseded: dict[TreePath, Change] = field(default_factory=dict)
+    _superseded: dict[TreePath, _Held] = field(default_factory=dict)
     """Changes from before the barrier, whose paths were observed again."""
 
     def __bool__(self) -> bool:
@@ -42,44 +53,39 @@ class HeldResults:
     def sort_in(self, event: api.Observed, changes: list[Change], opened: Set[TreePath]) -> api.Observed | None:
         """Hold a result as far as its order matters; returns the rest. ``changes``: see `classify`."""
         rest = None
+        taken: dict[TreePath, _Held] = {change.seen.path: change for change in changes}
         if self.changes:
-            changes = _with_all(event, changes)
+            taken = _with_all(event, taken)
         if event.more:
-            waits = [
-                (self._must_take(change) if self.changes else change.moment is not None) or change.seen.path in opened
-                for change in changes
-            ]
-            changes = [change for change, wait in zip(changes, waits, strict=True) if wait]
-            free = PackedObservations.of(event.observations).without({change.seen.path for change in changes})
-            rest = replace(event, observations=free)
+            taken = {path: one for path, one in taken.items() if self._must_take(path, one) or path in opened}
+            rest = replace(event, observations=PackedObservations.of(event.observations).without(taken))
         elif (
             (event.looked is None and self.changes)
             or any(one.whole for one in self.events)
-            or any(map(self._must_take, changes))
+            or any(map(self._must_take, taken, taken.values()))
         ):
             self.events.append(replace(event, observations=()))
-            changes = _with_all(event, changes)
+            taken = _with_all(event, taken)
         else:
             self.events[:] = [replace(one, unreadable=event.unreadable) for one in self.events]
             return event
-        for change in changes:
-            before = self.changes.get(change.seen.path)
-            if before is None or before.seen != change.seen:
-                self.changes[change.seen.path] = change
+        for path, change in taken.items():
+            before = self.changes.get(path)
+            if before is None or as_observation(before.seen) != as_observation(change.seen):
+                self.changes[path] = change
                 if before is not None and self._precedes_barrier(before):
-                    self._superseded.setdefault(change.seen.path, before)
+                    self._superseded.setdefault(path, before)
         self._opened |= opened
         self._rewritten |= event.rewritten
         return rest
 
-    def _precedes_barrier(self, change: Change) -> bool:
+    def _precedes_barrier(self, change: _Held) -> bool:
         return self.barrier is not None and (change.moment is None or change.moment.heard <= self.barrier)
 
-    def _must_take(self, change: Change) -> bool:
+    def _must_take(self, path: TreePath, change: _Held) -> bool:
         """Whether a change can't overtake what is held."""
         if change.moment is not None:
             return True
-        path = change.seen.path
         return bool(self.changes) and (path in self.changes or (bool(path) and parent(path) in self.changes))
 
     def discard(self, paths: Iterable[TreePath]) -> None:
@@ -94,15 +100,15 @@ class HeldResults:
         They have to wait in their turn. Returns their paths, and the time of the first.
         """
         assert self.barrier is not None
-        ordered = [(change.seen.path, change.moment) for change in self.changes.values() if change.moment is not None]
+        ordered = [(path, change.moment) for path, change in self.changes.items() if change.moment is not None]
         times = {path: moment.heard if moment.number else moment.made for path, moment in ordered}
         blocked = (times[path] for path, moment in ordered if moment.heard >= oldest and times[path] > self.barrier)
         if (cut := min(blocked, default=None)) is None:
             return set(), oldest
         late = {path for path, at in times.items() if at >= cut}
         # What was in a directory that is opened, replaced or deleted can't follow later.
-        others = (change.seen for path, change in self.changes.items() if path not in late)
-        anchors = self._opened.union(seen.path for seen in others if seen.kind is not Kind.DIR)
+        others = (path for path, change in self.changes.items() if not _is_directory(change))
+        anchors = self._opened.union(path for path in others if path not in late)
         late = {path for path in late if anchors.isdisjoint(ancestors(path))}
         for path in late:
             del self.changes[path]
@@ -112,23 +118,29 @@ class HeldResults:
 
     def merged(self, late: Set[TreePath]) -> api.Observed:
         """One event with all that is held. ``late``: paths of which it says nothing."""
-        changes = list(changes_in_order(self.changes.values()))
+        ordered = list(changes_in_order(change for change in self.changes.values() if change.moment is not None))
+        paths = sorted([path for path, change in self.changes.items() if change.moment is None])
+        paths += [change.seen.path for change in ordered]
         whole = any(event.whole for event in self.events)
         looked = [event.looked for event in self.events if event.looked is not None]
         return replace(
             self.events[-1],
-            observations=tuple(change.seen for change in changes),
+            observations=PackedObservations([self.changes[path].seen for path in paths], paths),
             whole=whole,
             looked=None if whole or not looked else tuple(set().union(*looked) - late),
             unwatched=frozenset().union(*(event.unwatched for event in self.events)),
-            renamed=frozenset(change.seen.path for change in changes if change.renamed),
+            renamed=frozenset(change.seen.path for change in ordered if change.renamed),
             rewritten=frozenset(self._rewritten & self.changes.keys()),
         )
 
 
-def _with_all(event: api.Observed, changes: list[Change]) -> list[Change]:
-    """The changes of all observations, also of the packed files, which have no moment."""
-    if len(changes) == len(event.observations):
+def _is_directory(change: _Held) -> bool:
+    return isinstance(change, Change) and change.seen.kind is Kind.DIR
+
+
+def _with_all(event: api.Observed, changes: dict[TreePath, _Held]) -> dict[TreePath, _Held]:
+    """The changes of all observations, also of the packed files."""
+    if len(changes) == len(seen := PackedObservations.of(event.observations)):
         return changes
-    known = {change.seen.path: change for change in changes}
-    return [known.get(seen.path) or Change(seen) for seen in event.observations]
+    pairs = zip(seen.paths, seen.items, strict=True)
+    return {path: _PackedFile(item) for path, item in pairs if isinstance(item, bytes)} | changes

@@ -22,8 +22,8 @@ from l2sync.native.entries_twin import BEFORE_NAME, Run
 
 from .packed import compact, expand
 
-_MOST_REPLICAS = 4
-"""The most replicas in the version of a short record."""
+_MOST_REPLICAS = 12
+"""The most replicas in the version of a short record. A `chown` adds four, and a `chmod` up to three."""
 _NUMBER = struct.Struct(">H")
 _DOTS = tuple(struct.Struct(">" + "QQ" * count) for count in range(_MOST_REPLICAS + 1))
 _KEY = struct.Struct(">BHIIB?B")

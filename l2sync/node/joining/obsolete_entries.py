@@ -11,7 +11,7 @@ from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, merge_concurrent
 from l2sync.modtree.restriction_marks import restriction_marks
 from l2sync.modtree.tree import packed_at
-from l2sync.native.batch_loops import highest_counters, inspect_entries
+from l2sync.native.batch_loops import highest_counters, inspect_small
 from l2sync.node.api import SetAside
 from l2sync.node.base.context import Context
 from l2sync.node.tree.merge_plan import MergeRule
@@ -42,7 +42,7 @@ def superseding_entries(shared: SharedTree, entries: Iterable[Entry]) -> list[En
     is_new = not shared.receives_only and (shared.first_merge is not None or _has_lost_state(shared))
     listed = PackedEntries.of(entries)
     deleted = listed.packed().deleted_paths()
-    authors = zip(deleted, inspect_entries(packed_at(shared.tree, deleted))[3], strict=True)
+    authors = zip(deleted, inspect_small(packed_at(shared.tree, deleted))[3], strict=True)
     found = {path for path, author in authors if author is None or host_of(author) != author}
     known = listed.unpacking_at(found).exceptions  # the others meet nothing, or a file that they can't make obsolete
     candidates = known if is_new else (entry for entry in known if as_written(entry).deleted)

@@ -29,7 +29,8 @@ def adopt(ctx: Context, shared: SharedTree, applied: Iterable[Entry], now: int, 
         pairs, is_ours = zip(applied.items, applied.deleted, strict=True), cache(shared.write_counter.is_own)
         mask = [deleted and isinstance(item, bytes) and is_ours(packed_dot(item)[0]) for item, deleted in pairs]
         applied = applied.unpacking(mask)
-    compared = compare_with(shared.tree, applied).unpacking_all_but(Relation.NEW, *SUPERSEDING)
+    simple = SUPERSEDING - {Relation.RIGHTS} if shared.found else SUPERSEDING
+    compared = compare_with(shared.tree, applied).unpacking_all_but(Relation.NEW, *simple)
     for entry in compared.entries.exceptions:
         mine = shared.tree.get(entry.path)
         if mine is None or mine.version.compare(entry.version) in (Order.BEFORE, Order.EQUAL):

@@ -48,7 +48,7 @@ class CommitStages:
     def of(cls, plan: MergePlan) -> CommitStages:
         """Divide a plan into stages. Mostly there is only one."""
         targets = plan.as_targets()
-        if plan.files and (plan.conflict_copies or any(opens(target.entry, target.expected) for target in targets)):
+        if plan.files and (plan.conflict_copies or any(map(_closes_late, targets))):
             plan.unpack()
             targets = plan.as_targets()
         opened_last = _opened_last(targets)
@@ -127,14 +127,15 @@ def _closed_first(targets: list[Target], opened_last: Set[TreePath]) -> set[Tree
     A commit narrows a mode at once. But owner, group and ACL change last, and if that fails, the old mode comes back.
     One that is ``opened_last`` can't go first, so the planner leaves its new content to the next commit.
     """
-    directories = (
-        target for target in targets if target.entry.kind is Kind.DIR and opens(target.entry, target.expected)
-    )
-    early = (target for target in directories if target.entry.path not in opened_last and not _only_narrows(target))
+    early = (target for target in targets if _closes_late(target) and target.entry.path not in opened_last)
     closing = {target.entry.path: target.entry for target in early}
     others = (target for target in targets if not opens(target.entry, target.expected)) if closing else ()
     below = ((target, top) for target in others for top in ancestors(target.entry.path) if top in closing)
     return {top for target, top in below if relies_on(closing[top], target.expected, target.entry)}
+
+
+def _closes_late(target: Target) -> bool:
+    return target.entry.kind is Kind.DIR and opens(target.entry, target.expected) and not _only_narrows(target)
 
 
 def _only_narrows(target: Target) -> bool:

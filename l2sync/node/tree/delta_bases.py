@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from itertools import compress
+
 from l2sync.modtree import CHUNK_RECORD, LEAST_CHUNKS, Entry, Kind, TreePath, digest_of, pack_entry, pack_patch
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.native.batch_loops import hash_each
@@ -38,13 +41,18 @@ class DeltaBases:
             self._size += size
             self._lists[old.path] = old.chunks
 
-    def note_all(self, files: PackedEntries) -> None:
-        """As `note` for each of these packed files."""
-        if len(self._chunks) < _MOST_CHUNKS:
-            self._chunks.update([chunks[:-4] for chunks in files.chunks if chunks])
-        for digest, path, size in zip(_digests(files), files.paths, files.sizes, strict=True):
-            if size and len(self._paths) < _MOST_PATHS:
+    def note_all(self, paths: Iterable[TreePath], chunk_lists: list[bytes | None]) -> None:
+        """As `note` for small entries. ``chunk_lists`` has None for a tombstone."""
+        self.note_kept(chunk_lists)
+        if len(self._paths) < _MOST_PATHS:
+            digests = _digests(list(filter(None, chunk_lists)))
+            for digest, path in zip(digests, compress(paths, chunk_lists), strict=True):
                 self._paths.setdefault(digest, path)
+
+    def note_kept(self, chunk_lists: Iterable[bytes | None]) -> None:
+        """Receivers have the content of these small files, which stays at their paths."""
+        if len(self._chunks) < _MOST_CHUNKS:
+            self._chunks.update([chunks[:-4] for chunks in chunk_lists if chunks])
 
     def unpacking_copies(self, entries: PackedEntries) -> PackedEntries:
         """The same entries, with those as exceptions for which `came_from` may find a path."""
@@ -52,7 +60,7 @@ class DeltaBases:
             return entries
         files = entries.packed()
         return entries.unpacking_at(
-            {path for path, one in zip(files.paths, _digests(files), strict=True) if one in self._paths}
+            {path for path, one in zip(files.paths, _digests(files.chunks), strict=True) if one in self._paths}
         )
 
     def came_from(self, entry: Entry) -> TreePath | None:
@@ -76,6 +84,6 @@ class DeltaBases:
         self._size = 0
 
 
-def _digests(entries: PackedEntries) -> list[bytes]:
-    """The `digest_of` each entry's chunks."""
-    return [digest[:_DIGEST] for digest in hash_each(entries.chunks)]
+def _digests(chunk_lists: list[bytes]) -> list[bytes]:
+    """The `digest_of` each."""
+    return [digest[:_DIGEST] for digest in hash_each(chunk_lists)]

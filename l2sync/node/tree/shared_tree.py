@@ -28,18 +28,20 @@ from l2sync.modtree import (
     to_entry,
 )
 from l2sync.modtree.attribute_clock import with_attribute_clock
-from l2sync.modtree.codec import RIGHTS_AT, pack_deletions, pack_scanned, with_dots
+from l2sync.modtree.codec import RIGHTS_AT, TIME_AT, has_in_place_mark, pack_deletions, pack_scanned, with_dots
+from l2sync.modtree.entry import host_of
 from l2sync.modtree.order import follows_pointer
 from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries, is_deletion
 from l2sync.modtree.packed_merge import SAME_STATE, Comparison, with_joined_versions
 from l2sync.modtree.packed_observations import ObservationQueue, PackedObservations, Seen
+from l2sync.modtree.packed_rights import with_rights_versions
 from l2sync.modtree.paths import parents
 from l2sync.modtree.redirects import with_redirect
 from l2sync.modtree.renames import moved_content
 from l2sync.modtree.repeats import as_repeat
 from l2sync.modtree.rights_version import ChangedInPlace, with_rights_version
 from l2sync.modtree.tree import entries_at, packed_at, put_packed
-from l2sync.native.batch_loops import inspect_entries
+from l2sync.native.batch_loops import inspect_entries, inspect_small
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 from l2sync.node.deletions.deletion_guard import DeletionGuard
 from l2sync.node.deletions.holds import Holds
@@ -63,6 +65,17 @@ _TOMBSTONE, _FILE = Kind.TOMBSTONE, Kind.FILE
 _NO_FILES = Comparison.of(NO_ENTRIES, ())
 _FEW = 64
 """Changes can be small only if a scan has found no more than this."""
+
+
+class _PlainWrite(Enum):
+    """The writes whose entries are made in packed form."""
+
+    CONTENT = auto()
+    """New content at an unknown path, or over a small entry with the same rights."""
+    RIGHTS = auto()
+    """Another mode or owner on the inode of a small file."""
+    DELETION = auto()
+    """That of a small file."""
 
 
 class InitialScan(Enum):
@@ -284,10 +297,11 @@ class SharedTree:
         moved, known = moved_content(self.tree, scanned.exceptions), packed_at(self.tree, scanned.paths)
         self.write_counter.end_scan()
         end = 0
-        for kind, same in groupby(self._plain_kinds(scanned, known, moved)):
+        for kind, same in groupby(self._plain_writes(scanned, known, moved)):
             start, end = end, end + len(list(same))
             run = scanned[start:end]
-            if kind is not None and not self._follow_pointers(run.paths, kind):
+            is_plain = kind is not _PlainWrite.RIGHTS or host_of(author) == author  # a found version gets no marks
+            if kind is not None and is_plain and not self._follow_pointers(run.paths, kind):
                 items += self._write_plain(run, kind, known[start:end], author, wall)
                 before += known[start:end]
                 continue
@@ -313,49 +327,51 @@ class SharedTree:
                 self.on_change(pairs, True)
         return made
 
-    def _plain_kinds(
+    def _plain_writes(
         self, scanned: PackedObservations, known: list[bytes | None], moved: Set[bytes]
-    ) -> list[Kind | None]:
+    ) -> list[_PlainWrite | None]:
         """The kind of each observation that needs none of the rules of `_write`; None for any other.
 
-        Those are new content at an unknown path or over a plain entry with the same rights, and the deletion of a
-        plain file. ``known``: see `packed_at`.
+        ``known``: see `packed_at`.
         """
         if len(distinct := set(scanned.paths)) < len(scanned):
             return [None] * len(scanned)
         special = distinct & self.renamed | distinct & self.rewritten | self.local_only.overtaken.keys() & distinct
-        new, (plain, _, former, _) = inspect_entries(scanned.items)[2], inspect_entries(known)
-        rows = zip(scanned.paths, scanned.items, new, known, plain, former, strict=True)
+        new, (small, _, former, _) = inspect_entries(scanned.items)[2], inspect_small(known)
+        rows = zip(scanned.paths, scanned.items, new, known, small, former, strict=True)
         return [
-            None if path in special or not (old is None or is_plain) else _plain_kind(item, chunks, old, last, moved)
-            for path, item, chunks, old, is_plain, last in rows
+            None if path in special or not (old is None or is_small) else _plain_write(item, chunks, old, last, moved)
+            for path, item, chunks, old, is_small, last in rows
         ]
 
-    def _follow_pointers(self, paths: list[TreePath], kind: Kind) -> bool:
+    def _follow_pointers(self, paths: list[TreePath], kind: _PlainWrite) -> bool:
         """Whether `follows_pointer` may hold for a file or a deletion at any of these paths."""
         pointers = self.unsent.pointers
-        if not pointers.pending or kind is _TOMBSTONE:
+        if not pointers.pending or kind is _PlainWrite.DELETION:
             return pointers.pending
         return any(map(pointers.has, paths)) or any(map(pointers.covers, parents(paths)))
 
     def _write_plain(
-        self, run: PackedObservations, kind: Kind, replaced: list[bytes | None], author: str, wall: int | None
+        self, run: PackedObservations, kind: _PlainWrite, replaced: list[bytes | None], author: str, wall: int | None
     ) -> list[bytes]:
-        """As `_write` for observations of one of the `_plain_kinds` that are no pointers. Returns packed entries.
+        """As `_write` for observations of one kind that are no pointers. Returns packed entries.
 
         The vectors that they replace are short, so `WriteCounter` needn't see them.
         """
         paths, old = run.paths, list(filter(None, replaced))
-        counters = [self.write_counter.next_dot(path, None)[1] for path in paths]
-        if kind is _TOMBSTONE:
+        counters, former = self.write_counter.next_counters(paths), inspect_small(old)[2]
+        if kind is _PlainWrite.DELETION:
             packed = pack_deletions(old, self.replica, counters, author, wall or 0)
         else:
             scanned = [item if isinstance(item, bytes) else pack_scanned(item) for item in run.items]
             packed = with_dots(scanned, paths, self.replica, counters, author)
-        if old:
+        if kind is _PlainWrite.RIGHTS:
+            packed = with_rights_versions(packed, old, former)
+            self.delta_bases.note_kept(former)
+        elif old:
             edits = iter(with_joined_versions(list(compress(packed, replaced)), old))
             packed = [next(edits) if is_edit else new for new, is_edit in zip(packed, replaced, strict=True)]
-            self.delta_bases.note_all(PackedEntries.of(old))
+            self.delta_bases.note_all(compress(paths, replaced), former)
         put_packed(self.tree, packed)
         if self.first_merge is not None:
             self.first_merge.changed(paths)
@@ -554,17 +570,24 @@ class SharedTree:
         return digests
 
 
-def _plain_kind(item: Seen, chunks: bytes, old: bytes | None, replaced: bytes | None, moved: Set[bytes]) -> Kind | None:
-    """See `SharedTree._plain_kinds`. ``chunks``: those of a packed item; ``replaced``: of the plain file ``old``."""
+def _plain_write(
+    item: Seen, chunks: bytes, old: bytes | None, replaced: bytes | None, moved: Set[bytes]
+) -> _PlainWrite | None:
+    """See `SharedTree._plain_writes`. ``chunks``: those of a packed item; ``replaced``: of the small file ``old``."""
     if not isinstance(item, bytes):
         if item.kind is _TOMBSTONE and replaced is not None and not item.size:
-            return _TOMBSTONE
+            return _PlainWrite.DELETION
         if item.kind is not _FILE or item.xattrs or item.link_group:
             return None
         chunks = item.chunks
-    if old is not None and (item if isinstance(item, bytes) else pack_scanned(item))[RIGHTS_AT] != old[RIGHTS_AT]:
+    if chunks in moved:
         return None
-    return _FILE if replaced != chunks and chunks not in moved else None
+    if old is None:
+        return _PlainWrite.CONTENT
+    if (new := item if isinstance(item, bytes) else pack_scanned(item))[RIGHTS_AT] != old[RIGHTS_AT]:
+        is_in_place = has_in_place_mark(item) if isinstance(item, bytes) else isinstance(item, ChangedInPlace)
+        return _PlainWrite.RIGHTS if is_in_place and replaced == chunks and new[TIME_AT] == old[TIME_AT] else None
+    return _PlainWrite.CONTENT if replaced != chunks else None
 
 
 def _born(pairs: PackedPairs) -> list[TreePath]:

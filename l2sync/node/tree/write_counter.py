@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import count, islice
 
 import msgspec
 
@@ -84,17 +85,26 @@ class WriteCounter:
             self._draw_replica()
         if old is not None:
             self.pass_version(old.version)
-        if pointer:
-            self.counter += POINTER_STRIDE - self.counter % POINTER_STRIDE
+        return self.replica, self.next_counters((path,), pointer)[0]
+
+    def next_counters(self, paths: Sequence[TreePath], pointers: bool = False) -> Sequence[int]:
+        """As `next_dot` for writes to these paths that replace short vectors. They are made under ``replica``."""
+        if self.retired:
+            self._draw_replica()
+        counters: Sequence[int]
+        if pointers:
+            first = self.counter + POINTER_STRIDE - self.counter % POINTER_STRIDE
+            counters = range(first, first + POINTER_STRIDE * len(paths), POINTER_STRIDE)
         else:
-            self.counter += 1 if (self.counter + 1) % POINTER_STRIDE else 2
+            counters = list(islice(filter(POINTER_STRIDE.__rmod__, count(self.counter + 1)), len(paths)))
+        self.counter = counters[-1] if counters else self.counter
         if self._fresh:
             self.final = self.counter
-        elif self._provisional is not None:
-            self._provisional[path] = self.counter
-            if len(self._provisional) > MAX_PROVISIONAL:
-                self._provisional = None
-        return self.replica, self.counter
+        elif self._provisional is not None and len(self._provisional) + len(paths) <= MAX_PROVISIONAL:
+            self._provisional.update(zip(paths, counters, strict=True))
+        else:
+            self._provisional = None
+        return counters
 
     def _draw_replica(self) -> None:
         if len(self._drawn) >= _MAX_DRAWN:

@@ -56,6 +56,7 @@ from .link_plan import LinkPlan
 from .masked_writes import MaskedWrites
 from .new_directories import NewDirectories
 from .new_files import NewFiles
+from .new_rights import NewRights
 from .old_files import OldFiles
 from .outcomes import CommitResult, Outcomes, Refusal, outcomes_of
 from .precondition import Precondition, PreconditionCheck
@@ -122,9 +123,10 @@ class Applier:
             beneath, self._directories, self.known, self._jobs, self._wanted_directories, note
         )
         self._new_files = NewFiles(batch, arrivals, self._writes)
+        self._new_rights = NewRights(beneath, arrivals, self._writes)
         self._new_directories = NewDirectories(batch, self._directories, self._new_files, arrivals)
         self._old_files = OldFiles(
-            swapper, batch, self.outcomes, keeping, self._written.enter, self._new_files, self._writes
+            swapper, batch, self.outcomes, keeping, self._written.enter, self._new_files, self._writes, arrivals
         )
         self._late_writers = LateWriters(swapper, batch, self.outcomes, freeing)
         self._forwarding = Forwarding(batch, self._written.enter)
@@ -145,7 +147,8 @@ class Applier:
             self._batch,
             self._directories,
             self._jobs,
-            partial(_standing, self._ended, self._new_files),  # a bound method would make a reference cycle
+            # A bound method would make a reference cycle.
+            partial(_standing, self._ended, self._new_files, self._new_rights),
             self._ignore,
             self._special,
             self._unsynced,
@@ -255,7 +258,8 @@ class Applier:
 
     def _place_all(self, jobs: list[Job]) -> None:
         """Put these jobs' targets in place, and the files that need no job."""
-        taken = self._new_files.place(self._written.enter)
+        taken = self._new_files.place(self._written.enter) + self._new_rights.apply(self._written.enter)
+        self._written.needs_full_sync |= bool(self._new_rights.records)
         self._jobs.update((job.path, job) for job in taken)
         if left := taken + self._old_files.replace(self.place) + jobs:
             with contextlib.closing(self._forwarding.ahead_of(left)) as ready:
@@ -276,7 +280,10 @@ class Applier:
         if has_packed_rows(entries, rows):
             compared = self._take_same_state(compare_with_rows(entries, rows), rows)
             known_paths.difference_update(compress(compared.entries.paths, compared.having((Relation.RECREATE,))))
-            entries = compared.entries if self._order.needed else self._old_files.select(compared, rows, self._reported)
+            entries = compared.entries
+            if not self._order.needed:
+                compared = self._new_rights.select(compared, rows, self._reported)
+                entries = self._old_files.select(compared, rows, self._reported)
         for entry in self._new_files.take(entries, known_paths | ordered | gone):
             row = rows.get(entry.path)
             known = None if row is None else row.entry()
@@ -578,7 +585,8 @@ class Applier:
         items = dict(zip(entries.paths, entries.items, strict=True)) if self._records and entries.has_packed else {}
         repacked = [(items.get(entry.path, entry), sig) for entry, sig in self._records]
         deleted = [(item, b"") for item in self._old_files.deleted]
-        return self._writes.flagged(SignedEntries.of([*repacked, *self._packed_records, *records, *deleted]))
+        packed = (*self._packed_records, *self._new_rights.records, *records, *deleted)
+        return self._writes.flagged(SignedEntries.of([*repacked, *packed]))
 
     def record(self, job: Job) -> None:
         """Note one target for the index, with its signature if the path still has it. Raises nothing."""
@@ -621,6 +629,6 @@ def _unseen_version(known: Entry, entry: Entry) -> bool:
     return known.version.compare(entry.version) in (Order.AFTER, Order.CONCURRENT) and not known.same_state(entry)
 
 
-def _standing(ended: list[Job], new_files: NewFiles) -> set[TreePath]:
+def _standing(ended: list[Job], new_files: NewFiles, new_rights: NewRights) -> set[TreePath]:
     """The paths that a commit has put in place so far."""
-    return {job.path for job in ended if not job.entry.deleted}.union(new_files.paths())
+    return {job.path for job in ended if not job.entry.deleted}.union(new_files.paths(), new_rights.paths)

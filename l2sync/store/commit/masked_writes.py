@@ -9,9 +9,10 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from l2sync.modtree import Entry, Kind, TreePath, name
+from l2sync.native.rights_twin import FileRights
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.in_use import has_writer
@@ -38,7 +39,7 @@ class MaskedWrites:
     def __init__(self, directories: Directories) -> None:
         self._directories = directories
         self._one_shots: dict[TreePath, int] = {}
-        """The watch descriptors of the staged files that have no job."""
+        """The watch descriptors of the files that have no job."""
         self._watches: dict[int, Watch] = {}
         """All other watches, by their descriptors."""
         self._files: dict[tuple[int, int], set[Watch]] = {}
@@ -59,6 +60,13 @@ class MaskedWrites:
             self._note_clock(paths[0])
             numbers = ONE_SHOTS.add_one_shots(area, [file.name for file in files])
             self._one_shots.update(zip(paths, numbers, strict=True))
+
+    def set_rights(self, directory: int, paths: Sequence[TreePath], files: Sequence[FileRights]) -> list[bytes]:
+        """As `native.set_rights`, for the files at these paths. Returns their signatures, as `flagged` takes them."""
+        self._note_clock(paths[0])
+        results = ONE_SHOTS.set_rights(directory, files, self._directories.system(paths[0]).xattrs.unsynced_label)
+        self._one_shots.update((path, watch) for path, (sig, watch) in zip(paths, results, strict=True) if sig)
+        return [sig for sig, _ in results]
 
     def watch_staged(self, job: Job, staged: bytes, area: int) -> None:
         """Call it before a job's staged file, or a copy of that, gets its name. Raises OSError."""

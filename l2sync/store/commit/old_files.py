@@ -14,7 +14,7 @@ from typing import NamedTuple
 from l2sync.modtree import Entry, TreePath
 from l2sync.modtree.packed_entries import PackedEntries, unpack_sound
 from l2sync.modtree.packed_merge import Comparison, Relation
-from l2sync.native.batch_loops import inspect_entries, take_files
+from l2sync.native.batch_loops import inspect_small, take_files
 from l2sync.native.take_twin import MOVED, NO_RECORDS, TAKEN, UNTOUCHED, OldFile, Result
 from l2sync.store.fs import selinux
 from l2sync.store.fs.descriptor import opened
@@ -29,10 +29,11 @@ from l2sync.store.staging.retired_files import open_retired
 from l2sync.store.staging.retired_names import retired_name
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.staging.swap import Exchanged, Swapper
+from l2sync.store.watch.watcher import Naming, OwnArrivals, names_by_directory
 
 from .job import Job
 from .masked_writes import MaskedWrites
-from .new_files import NewFiles
+from .new_files import MIN_ENTRIES, NewFiles
 from .outcomes import Outcomes
 
 MAX_RUN = 256
@@ -73,8 +74,9 @@ class OldFiles:
         enter: Callable[[TreePath], Checked],
         new_files: NewFiles,
         writes: MaskedWrites,
+        arrivals: OwnArrivals,
     ) -> None:
-        self._swapper = swapper
+        self._swapper, self._arrivals = swapper, arrivals
         self._batch, self._outcomes, self._keeping = batch, outcomes, keeping
         self._enter, self._new_files, self._writes = enter, new_files, writes
         self._edits: list[_Old] = []
@@ -92,7 +94,7 @@ class OldFiles:
         if len(chosen.entries) < 2 or not self._is_possible():
             return compared.entries
         entries, needed = chosen.entries, set(compared.entries.chunks) - {b""}
-        columns = entries.as_bytes(), entries.paths, entries.hosts(), entries.deleted, inspect_entries(chosen.before)[2]
+        columns = entries.as_bytes(), entries.paths, entries.hosts(), entries.deleted, inspect_small(chosen.before)[2]
         for item, path, host, deleted, chunks in zip(*columns, strict=True):
             if path in skip or chunks in needed or not rows[path].signature:
                 continue
@@ -118,7 +120,10 @@ class OldFiles:
 
     def remove(self, step: Callable[[Job], object]) -> list[Job]:
         """As `replace`, for the deletions."""
-        return self._take(self._deletions, self._keeping, step)
+        paths = [one.path for one in self._deletions]
+        names = names_by_directory(paths if len(paths) >= MIN_ENTRIES else ())
+        with self._arrivals.expecting(names, paths, Naming.REMOVED):
+            return self._take(self._deletions, self._keeping, step)
 
     def applied(self) -> Iterator[Entry]:
         """The entries that are in place without a job."""

@@ -16,7 +16,8 @@ from itertools import chain
 
 from inotify_simple import flags
 
-from l2sync.native.batch_loops import add_watches, remove_watches
+from l2sync.native.batch_loops import add_watches, remove_watches, set_rights
+from l2sync.native.rights_twin import FileRights
 
 from .lease_probe import read_or_empty
 from .libc import libc
@@ -112,6 +113,13 @@ class WatchGroup:
             granted = names[: self.budget]
             self._one_shots += len(names)
         return add_watches(self.fileno(), directory, granted) + [-1] * (len(names) - len(granted))
+
+    def set_rights(self, directory: int, files: Sequence[FileRights], label: bytes) -> list[tuple[bytes, int]]:
+        """As `native.set_rights`, within the budget. Pass each changed file's watch to `remove_one_shots`, once."""
+        results = set_rights(directory, files[: self.budget], self.fileno(), label)
+        with self._lock:
+            self._one_shots += sum(1 for sig, _ in results if sig)
+        return results + [(b"", -1)] * (len(files) - len(results))
 
     def remove_one_shots(self, numbers: Sequence[int]) -> list[bool]:
         """End these watches. Returns which of their files are known to be unchanged."""

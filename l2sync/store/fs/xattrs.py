@@ -81,6 +81,11 @@ class Xattrs:
         """The namespaces that are only carried, for status and log."""
         return [one.decode() for one in (*_NAMESPACES, CAPABILITY, ACCESS_ACL) if one not in self._namespaces]
 
+    @property
+    def unsynced_label(self) -> bytes:
+        """The name of SELinux's label, unless that is kept in sync. A plain file may have it."""
+        return b"" if self.keeps(SELINUX) else SELINUX
+
     def keeps(self, attribute: bytes) -> bool:
         """Whether this attribute can be stored here."""
         if attribute in (ACCESS_ACL, DEFAULT_ACL, CAPABILITY):

@@ -44,7 +44,7 @@ _BAD_OF = 100
 _CANDIDATES = 4
 """Number of local places that are tried for one chunk."""
 _kind = cache(Kind)
-_VISIBLE = NEW_CONTENT | {Relation.DELETE}
+_VISIBLE = NEW_CONTENT | {Relation.DELETE, Relation.RIGHTS}
 _COUNTER_COPY = "counter_copy"
 """A key in the table ``meta``. Releases up to 0.2.0 advance the counter without it."""
 

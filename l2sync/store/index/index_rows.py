@@ -12,7 +12,7 @@ from l2sync.modtree import CHUNK_RECORD, Entry, TreePath
 from l2sync.modtree.codec import KIND_AT
 from l2sync.modtree.packed_entries import Item, PackedEntries
 from l2sync.modtree.packed_merge import NEW_CONTENT, Comparison, Relation
-from l2sync.native.batch_loops import inspect_entries
+from l2sync.native.batch_loops import inspect_small
 
 _SHORT_HASH = struct.Struct(">q").unpack_from
 _SHORT_HASHES = struct.Struct(f">q{CHUNK_RECORD - 8}x").iter_unpack
@@ -72,7 +72,7 @@ class Change:
         self.made += _small_chunk_rows(compress(numbers, written), list(compress(entries.chunks, written)))
         if Relation.EDIT in files.relations or Relation.DELETE in files.relations:
             lost = files.having((Relation.EDIT, Relation.DELETE))
-            self.gone += _small_chunk_rows(compress(numbers, lost), inspect_entries(compress(files.before, lost))[2])
+            self.gone += _small_chunk_rows(compress(numbers, lost), inspect_small(compress(files.before, lost))[2])
 
     def _make(self, number: int, entry: Entry) -> None:
         if len(entry.chunks) == CHUNK_RECORD:

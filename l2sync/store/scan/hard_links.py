@@ -15,7 +15,7 @@ import msgspec
 from blake3 import blake3
 
 from l2sync.modtree import Entry, Observation, TreePath
-from l2sync.native.batch_loops import inspect_entries
+from l2sync.native.batch_loops import inspect_small
 from l2sync.store.fs.stat import signed_inode
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index, Row
@@ -133,8 +133,8 @@ class LinkedNames:
         for path in inodes.values():
             found |= self._spaces.beside(path, self._index.sharing(signed_inode(self._met[path].signature)))
         rows = list(self._index.rows(gone).values()) if gone else []
-        plain = inspect_entries([row.packed for row in rows])[0]
-        former = [row for row, path in zip(rows, plain, strict=True) if path is None]  # a plain entry has no label
+        plain = inspect_small([row.packed for row in rows])[0]
+        former = [row for row, path in zip(rows, plain, strict=True) if path is None]  # a small entry has no label
         for label in set(map(_label, (*former, *(sighting.row for sighting in self._met.values())))) - {b""}:
             found |= self._index.labelled(label)
         return {path: row for path, row in found.items() if path not in self._met and not self._beneath.closed(path)}

@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import partial
 
 from l2sync.modtree import ROOT, Kind, TreePath, name
-from l2sync.native.batch_loops import by_directory, inspect_entries, read_files
+from l2sync.native.batch_loops import by_directory, inspect_small, read_files
 from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import as_racy, is_regular, signature, signed_size, without_ctime
@@ -66,7 +66,7 @@ def flag_written_files(beneath: Beneath, index: Index, seen: ReportedPaths) -> N
 
 def _intact_small_files(directories: Directories, files: list[tuple[TreePath, bytes, bytes]]) -> Iterator[bytes]:
     found = directories.signatures([path for path, _, _ in files])
-    records = zip(files, inspect_entries([packed for _, _, packed in files])[2], strict=True)
+    records = zip(files, inspect_small([packed for _, _, packed in files])[2], strict=True)
     chunks: dict[bytes, bytes] = {path: chunk for (path, sig, _), chunk in records if chunk and found.get(path) == sig}
     for above, names in by_directory(chunks):
         prefix = above and above + b"/"

@@ -24,7 +24,7 @@ from l2sync.modtree import (
 from l2sync.modtree.merge import has_replaced
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import NEW_CONTENT, SAME_STATE, Comparison, Relation
-from l2sync.native.batch_loops import inspect_entries
+from l2sync.native.batch_loops import inspect_small
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
@@ -186,13 +186,14 @@ class Preparation:
 
         Only deletions and new content stay packed, unless they replace content that the batch needs.
         """
-        standing = self._directories.signatures(compress(compared.entries.paths, compared.having(SAME_STATE)))
+        has_content = compared.having((*SAME_STATE, Relation.RIGHTS))
+        standing = self._directories.signatures(compress(compared.entries.paths, has_content))
         compared = compared.select([path not in standing for path in compared.entries.paths])
         compared, needed = (
             compared.unpacking_all_but(Relation.DELETE, *NEW_CONTENT),
             set(compared.entries.chunks) - {b""},
         )
-        return compared.entries.unpacking([chunks in needed for chunks in inspect_entries(compared.before)[2]])
+        return compared.entries.unpacking([chunks in needed for chunks in inspect_small(compared.before)[2]])
 
     def _linked(self, entries: list[Entry]) -> set[TreePath]:
         """The paths that become hard links to a file that stands already, or to another one of the batch."""

@@ -18,7 +18,7 @@ from l2sync.store.fs.descriptor import opened
 
 from . import fanotify
 from .fanotify import Event, Fanotify
-from .watcher import Names, Naming, Watcher
+from .watcher import Naming, OwnEvents, Watcher
 
 _REMEMBERED = 1 << 16
 """Number of directories whose path is remembered. Above it, all are forgotten, which costs a few system calls each."""
@@ -30,6 +30,7 @@ _OPENS = fanotify.CREATE | fanotify.MODIFY
 _MOVES = fanotify.MOVED_FROM | fanotify.MOVED_TO
 _ALTERS = fanotify.ONDIR | fanotify.ATTRIB | fanotify.MODIFY
 """Events of a directory's attributes. Setting its modification time alone is reported as MODIFY."""
+_NAMINGS = {fanotify.MOVED_TO: Naming.CREATED, fanotify.MOVED_FROM: Naming.REMOVED}
 _SELF = b"."
 
 
@@ -68,20 +69,32 @@ class FileSystemWatcher(Watcher):
         reads = 1 + self._queued_bytes() // self._event_bytes // _A_READ
         return chain.from_iterable(self._fanotify.read() for _ in range(reads))
 
-    def _take(self, event: Event, own: Names) -> None:
-        mask, handle, child, source = event
+    def _take(self, event: Event, own: OwnEvents) -> None:
+        mask, handle, child, _ = event
         directory = self._find(handle) if handle else 0
-        moved_in = mask == fanotify.MOVED_TO and self._fanotify.pairs_renames
-        if mask == fanotify.RENAME:
-            moved_in = not source[0] or isinstance(self._find(source[0]), int)
-        if moved_in and not isinstance(directory, int) and directory in own and child in own[directory]:
-            self._altered.add(directory)
+        if own.names and (altered := self._of_commit(event, directory, own)) is not None:
+            self._altered.update(altered)
         elif mask & fanotify.RENAME:
             self._take_rename(event)
         elif isinstance(directory, int):
             self._drop(handle, directory)
         elif (path := directory if child == _SELF else self._child(directory, child)) is not None:
             self._take_path(path, mask)
+
+    def _of_commit(self, event: Event, directory: TreePath | int, own: OwnEvents) -> list[TreePath] | None:
+        """The directories that an event alters, if it is one of a commit's; else None."""
+        mask, _, child, (handle, source) = event
+        if mask == fanotify.ATTRIB:
+            return [] if not isinstance(directory, int) and own.has(None, directory, child) else None
+        if mask == fanotify.RENAME:
+            origin = self._find(handle) if handle else 0
+            if isinstance(origin, int) == isinstance(directory, int):
+                return None
+            mask = fanotify.MOVED_TO if isinstance(origin, int) else fanotify.MOVED_FROM
+            directory, child = (directory, child) if isinstance(origin, int) else (origin, source)
+        if mask not in _NAMINGS or not self._fanotify.pairs_renames or isinstance(directory, int):
+            return None
+        return [directory] if own.has(_NAMINGS[mask], directory, child) else None
 
     def _take_path(self, path: TreePath, mask: int) -> None:
         if mask & fanotify.ONDIR:

@@ -17,7 +17,7 @@ from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.write_watch import Event, parse_events
 from l2sync.store.root.mounts import View, entered
 
-from .watcher import GONE, Names, Naming, Watcher
+from .watcher import GONE, Naming, OwnEvents, Watcher
 
 _MASK = (
     flags.CLOSE_WRITE
@@ -35,6 +35,7 @@ _STAGED = _MASK | flags.DONT_FOLLOW
 _ENTERS = flags.CREATE | flags.MOVED_TO
 _NAMES = int(_ENTERS | flags.DELETE | flags.MOVED_FROM)
 _CREATE, _ATTRIB, _MOVED_FROM, _MOVED_TO = map(int, (flags.CREATE, flags.ATTRIB, flags.MOVED_FROM, flags.MOVED_TO))
+_OWN = {_MOVED_TO: Naming.CREATED, _MOVED_FROM: Naming.REMOVED, _ATTRIB: None}
 _ISDIR, _ENDS = int(flags.ISDIR), int(flags.IGNORED | flags.DELETE_SELF)
 _CLOSE_WRITE = int(flags.CLOSE_WRITE)
 _MAX_MOVES = 1024
@@ -136,7 +137,7 @@ class InotifyWatcher(Watcher):
         raw = os.read(self._events, size) if (size := self._queued_bytes()) else b""
         return list(parse_events(raw))
 
-    def _take(self, event: Event, own: Names) -> None:
+    def _take(self, event: Event, own: OwnEvents) -> None:
         mask, number, cookie, child = event
         if (directory := self._paths.get(number)) is None:
             if self._expected.pop(number, None) is not None:
@@ -145,8 +146,9 @@ class InotifyWatcher(Watcher):
             return
         if mask & _ENDS:
             self._ended(self._paths.pop(number), number)
-        elif mask == _MOVED_TO and directory in own and child in own[directory] and cookie not in self._sources:
-            self._altered.add(directory)
+        elif mask in _OWN and own.has(_OWN[mask], directory, child) and cookie not in self._sources:
+            if mask != _ATTRIB:
+                self._altered.add(directory)
         elif (path := self._child(directory, child) if child else directory) is not None and mask in _ALTERS:
             self._altered.add(path)
         elif path is not None and mask == _MOVED_TO | _ISDIR and cookie not in self._sources and self._adopt(path):

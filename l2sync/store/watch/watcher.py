@@ -18,10 +18,10 @@ from fcntl import ioctl
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple
 
 from l2sync.modtree import PRIVATE, ROOT, InvalidPath, TreePath, is_too_long, tree_path
-from l2sync.native.batch_loops import read_directory
+from l2sync.native.batch_loops import by_directory, read_directory
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.openat import DIRECTORY
@@ -46,6 +46,20 @@ class Naming(Enum):
     CREATED = auto()
     RENAMED = auto()
     REMOVED = auto()
+
+
+class OwnEvents(NamedTuple):
+    """The events of a step of a commit. ``naming``: of its moves into the tree or out of it; None for attributes."""
+
+    names: Names
+    naming: Naming | None
+
+    def has(self, naming: Naming | None, directory: TreePath, child: bytes) -> bool:
+        """Whether this event of a directory's child is one of them."""
+        return naming is self.naming and directory in self.names and child in self.names[directory]
+
+
+_NO_EVENTS = OwnEvents({}, None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,11 +109,11 @@ class Watcher(ABC):
         self._either.register(self._again, select.EPOLLIN)
         self._events = -1
         """The descriptor of the kernel's events."""
-        self._held: list[tuple[list[Any], Names]] = []
+        self._held: list[tuple[list[Any], OwnEvents]] = []
         """Unhandled reads: the events, each with its mask first, and `_arriving` as it was. Guarded by `_closing`."""
         self._outdated = False
         """Whether the ignore patterns have changed since events were last handled."""
-        self._arriving: Names = {}
+        self._arriving = _NO_EVENTS
         """See `OwnArrivals`."""
         self._touched, self._writing, self._altered = set[TreePath](), set[TreePath](), set[TreePath]()
         self._named: dict[TreePath, Naming] = {}
@@ -173,8 +187,8 @@ class Watcher(ABC):
         """Take the events from the kernel's queue. Raises OSError."""
         raise NotImplementedError
 
-    def _take(self, event: Any, own: Names) -> None:
-        """Handle one event. A move from outside the tree to a name in ``own`` only alters its directory."""
+    def _take(self, event: Any, own: OwnEvents) -> None:
+        """Handle one event. ``own``: see `OwnArrivals`. A dropped move only alters its directory."""
         raise NotImplementedError
 
     def _expect_directory(self, path: TreePath, staged: bytes, area: int) -> None:  # noqa: B027
@@ -186,7 +200,7 @@ class Watcher(ABC):
             if not self._closed:
                 self._held.append((events := list[Any](), self._arriving))
                 if arrived:
-                    self._arriving = {}
+                    self._arriving = _NO_EVENTS
                     os.eventfd_write(self._again, 1)  # the kernel's descriptor will no longer be readable
                 events += self._read_events()
 
@@ -258,10 +272,10 @@ class Watcher(ABC):
 
 
 class OwnArrivals:
-    """The new files that commits move into a tree, whose arrivals its watcher drops (decision 43).
+    """The files that commits move into a tree or out of it, or give other rights. Its watcher drops those events.
 
-    An arrival is dropped only if it was read before the commit takes the file's signature, which shows whose it was.
-    The kernel merges no later event into one that was read.
+    An event is dropped only if it was read before the commit confirms the file's signature, which shows whose it was.
+    The kernel merges no later event into one that was read (decision 43).
     """
 
     def __init__(self) -> None:
@@ -275,21 +289,31 @@ class OwnArrivals:
             watcher._expect_directory(path, staged, area)  # noqa: SLF001
 
     @contextmanager
-    def expecting(self, names: Names, paths: Iterable[TreePath]) -> Iterator[None]:
-        """A block that gives files these names, which have these paths.
+    def expecting(
+        self, names: Names, paths: Iterable[TreePath], naming: Naming | None = Naming.CREATED
+    ) -> Iterator[None]:
+        """A block that moves or changes the files with these names, which have these paths. See `OwnEvents`.
 
-        Their signatures must be taken after it, unless no user can reach the files until then.
+        Their signatures must be confirmed after it, unless no user can reach the files until then.
         """
         if (watcher := self.watcher) is None or not names:
             yield
             return
         self.unconfirmed.update(paths)
-        watcher._arriving = names  # noqa: SLF001
+        watcher._arriving = OwnEvents(names, naming)  # noqa: SLF001
         try:
             yield
         finally:
             with suppress(OSError):  # the watcher's reader meets the same error
                 watcher._collect(arrived=True)  # noqa: SLF001
+
+
+def names_by_directory(paths: Iterable[TreePath]) -> Names:
+    """The names of some paths."""
+    found = dict[TreePath, set[bytes]]()
+    for above, names in by_directory(paths):
+        found.setdefault(TreePath(above), set()).update(names)
+    return found
 
 
 def take_closed_files(watcher: Watcher | None) -> set[TreePath]:

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from l2sync.modtree import MalformedEntry, Order, VersionVector, has_copy_name, pack_entry, refusal, unpack_entry
 from l2sync.modtree.compact.records import Records
 from l2sync.modtree.entry import CONTENT_NAME, MOVED, to_entry
-from l2sync.modtree.opened_directory import NOT_OWNER
 from l2sync.native import entries_twin, twin
 from l2sync.node.joining.first_merge import are_independent
 from tests.unit.modtree.make import entries, file, nothing, written
@@ -47,7 +46,7 @@ def files(draw):
         version=VersionVector(dots.items()),
         dot=(writer, dots[writer] - draw(st.sampled_from([0, 0, 0, 1]))),
     )
-    at = draw(st.none() | st.sampled_from([0, 1000, (1 << 32) - 1, 1 << 32, MOVED]))
+    at = draw(st.none() | st.sampled_from([0, 1000, (1 << 32) - 1, 1 << 32, MOVED, MOVED | 1000]))
     return pack_entry(entry if at is None else deleted(entry, at))
 
 
@@ -70,7 +69,6 @@ def check_columns(packed, path, size, chunks, author):
         assert (end, entry.path, *content, entry.author) == (len(packed), path, size, chunks, author)
         assert [name for name, _ in entry.xattrs] == [CONTENT_NAME] * entry.deleted
         assert not (entry.is_pointer or entry.link_group or has_copy_name(path))
-        assert entry.mode & NOT_OWNER or len(entry.version.dots) == 1
         assert refusal(entry, None) is None or entry.uid == 0
 
 
@@ -88,6 +86,19 @@ def test_both_find_the_same_plain_files(compiled, batch):
     assert compiled.highest_counters(batch) == twin.highest_counters(batch)
     for row in zip(batch, *columns, strict=False):
         check_columns(*row)
+
+
+@settings(max_examples=200, deadline=None)
+@given(batches)
+def test_both_find_the_same_small_entries(compiled, batch):
+    columns = compiled.inspect_small([*batch, None])
+    assert columns == twin.inspect_small([*batch, None])
+    for packed, path, plain in zip(batch, columns[0], compiled.inspect_entries(batch)[0], strict=False):
+        assert plain in (path, None)
+        if path is not None:
+            entry, end = unpack_entry(packed)
+            assert (end, entry.path) == (len(packed), path)
+            assert (plain is None) == (entry.is_pointer or (entry.deleted and not entry.xattrs) or entry.size >> 32 > 0)
 
 
 @pytest.mark.parametrize("plain", [PLAIN, DELETED], ids=["file", "deletion"])

@@ -96,6 +96,7 @@ def test_the_usual_pairs_stay_packed():
         written(nothing(b"new"), PEER, over=written(file(b"new"), PEER)): Relation.OTHER,
         written(file(b"f", b"y"), PEER): Relation.OTHER,
         written(file(b"f", b"y", mode=0o666), PEER, over=old): Relation.OTHER,
+        written(file(b"f", b"x", mode=0o666), PEER, over=old): Relation.RIGHTS,
     }
     tree = ModTree([*DIRECTORIES, old, gone])
     assert {one: compare_with(tree, packed([one])).relations[0] for one in relations} == relations
