@@ -1,17 +1,17 @@
 # The agent's image, built from this checkout: docker build -t localhost/l2sync .
 # docs/containers.md says how to run it.
-ARG BASE=debian:12-slim
+ARG BASE=python:3.14-slim-bookworm
 
 FROM ${BASE} AS runtime
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends libisal2 libssl3 python3 \
+    && apt-get install -y --no-install-recommends libisal2 libssl3 \
     && rm -rf /var/lib/apt/lists/*
 
 FROM runtime AS build
 # git is for the commit in `l2sync version`.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends \
-        ca-certificates gcc git libc6-dev libisal-dev libssl-dev python3-dev python3-venv
+        ca-certificates gcc git libc6-dev libisal-dev libssl-dev
 WORKDIR /src
 COPY requirements.lock .
 RUN python3 -m venv /opt/l2sync \

@@ -95,6 +95,6 @@ setup(
     version=version(),
     cmdclass={"build_py": Build, "sdist": Sdist},
     ext_modules=[NATIVE],
-    # The stable ABI promises only that later Pythons run the module. Headers of 3.13 make one that fails on 3.11.
+    # The stable ABI promises only that later Pythons run the module. Later headers may make one that fails on earlier Pythons.
     options={"bdist_wheel": {"py_limited_api": f"cp{sys.version_info.major}{sys.version_info.minor}"}},
 )

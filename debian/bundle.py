@@ -84,12 +84,12 @@ def merge(source: Path, packages: Path) -> None:
 
 def make_environment(prefix: Path, pythons: tuple[str, ...]) -> None:
     """What `python3 -m venv` would make, but not bound to one version."""
-    (prefix / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n")
+    (prefix / "pyvenv.cfg").write_text("include-system-site-packages = false\n")
     for python in pythons:
         (prefix / f"lib/python{python}").mkdir(parents=True)
         (prefix / f"lib/python{python}/site-packages").symlink_to("../../site-packages")
     (prefix / "bin").mkdir()
-    (prefix / "bin/python").symlink_to("/usr/bin/python3")
+    (prefix / "bin/python").symlink_to(sys.executable)  # for the build: postinst makes the link on a host
     (prefix / "bin/l2sync").write_text(_SCRIPT)
     (prefix / "bin/l2sync").chmod(0o755)
 

@@ -14,14 +14,14 @@ from pathlib import Path
 from build_image import build_image
 from build_progress import run_in_steps, step
 
-from tests.rig.debian_roots import CACHE, BootstrapError, cached_root, configure_sources
+from tests.rig.debian_roots import CACHE, BootstrapError, cached_root, configure_sources, lend_python
 
 CHECKOUT = Path(__file__).resolve().parents[1]
 SUITE = "bookworm"
 """The oldest Debian that the package is for. What is linked against its libraries runs on later ones."""
 _SOURCE = "build/l2sync"
 _VERSION = re.compile(r'(?<=^__version__ = ")[^"]+', re.MULTILINE)
-_ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"}
+_ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"}
 
 
 def main(directory: Path, with_image: bool) -> None:
@@ -66,7 +66,7 @@ def mount_root() -> Path:
     for directory in (upper, work, root):
         directory.mkdir(mode=0o755)
     mount("-t", "overlay", "l2sync", "-o", f"lowerdir={lower},upperdir={upper},workdir={work}", root)
-    for path, target in configure_sources(root).items():
+    for path, target in (configure_sources(root) | lend_python(root)).items():
         bind(Path(path), root / target[1:], "ro")
     for path in ("/dev", "/proc", "/etc/hosts"):
         bind(Path(path), root / path[1:], "rw")

@@ -7,13 +7,14 @@ import hashlib
 import json
 import shutil
 import subprocess
+import sys
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from build_progress import step
 
-from tests.rig.debian_roots import bootstrap, default_sources
+from tests.rig.debian_roots import bootstrap, default_sources, lend_python
 
 NAME, TAG = "localhost/l2sync", "latest"
 """With `localhost`, no engine pulls a stranger's image if this one is not loaded."""
@@ -45,6 +46,7 @@ def build_image(package: Path, suite: str, scratch: Path, date: datetime) -> Pat
         dependencies = {entry.split()[0] for entry in control_field(package, "Depends").split(",")}
         bootstrap(suite, sorted(dependencies - _FOR_SERVICES), root)
     with step("image 2/3: adding the package"):
+        add_python(root)
         add_package(package, root)
         clean(root, suite)
     with step("image 3/3: compressing"):
@@ -57,10 +59,18 @@ def control_field(package: Path, name: str) -> str:
     return subprocess.check_output(["dpkg-deb", "--field", package, name], text=True).strip()
 
 
+def add_python(root: Path) -> None:
+    """Copy the Python of the build, without what only builds and tests need."""
+    unused = shutil.ignore_patterns("include", "share", "test", "idlelib", "tkinter", "site-packages", "*.a")
+    for prefix, target in lend_python(root).items():
+        shutil.copytree(prefix, root / target[1:], symlinks=True, ignore=unused)
+
+
 def add_package(package: Path, root: Path) -> None:
     """Unpack it without its scripts, which need systemd."""
     files = subprocess.check_output(["dpkg-deb", "--fsys-tarfile", package])
     subprocess.run(["tar", "-x", "--keep-directory-symlink", "-C", root], input=files, check=True)
+    (root / "usr/lib/l2sync/bin/python").symlink_to("/usr/local/bin/python{}.{}".format(*sys.version_info))
     python = ["chroot", str(root), "/usr/lib/l2sync/bin/python", "-I"]
     compile_all = ["-m", "compileall", "-q", "-x", "/pygments/lexers/", "/usr/lib/l2sync/site-packages"]
     subprocess.run([*python, *compile_all], check=True, umask=0o022)

@@ -69,7 +69,7 @@ def answering_hosts(interface: str, ethertype: int, cluster: str, keys: Mapping[
             # Hosts also answer for a tree that they lack.
             visitor = SurveyClient(node, cluster, "", ring, secrets.randbits(64), secrets.token_bytes(8), link.mtu)
             _run(visitor, link, lambda: visitor.called)
-    except (LinkDown, OSError):
+    except LinkDown, OSError:
         return set()
     return {host.name for host in visitor.hosts} - {node}
 

@@ -166,7 +166,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
     except click.ClickException as error:
         say(f"l2sync: {error.format_message()}".split("\n"), err=True)
         return error.code if isinstance(error, Failure) else Code.NO
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         return Code.INTERRUPTED
     except BrokenPipeError:
         # The reader of our output has closed the pipe. Without stdout, the interpreter does not try to flush it.

@@ -142,7 +142,7 @@ class SymbolSpan(NamedTuple):
         """Bytes of all the frames' bodies."""
         return len(self.symbols) + DATA_OVERHEAD * self.frames
 
-    def part(self, start: int, stop: int) -> "SymbolSpan":
+    def part(self, start: int, stop: int) -> SymbolSpan:
         """The frames from index ``start`` up to ``stop``."""
         symbols = self.symbols[start * self.size : stop * self.size]
         return self._replace(first=self.first + start, frames=stop - start, serial=self.serial + start, symbols=symbols)

@@ -17,6 +17,7 @@ import trio
 from l2sync.agent.config.hooks import HookSection
 from l2sync.process.descendants import KILL_INTERVAL_S, descendants, kill_and_reap
 from l2sync.process.entry_point import command_line
+from l2sync.process.memfd import memfd_create, seal
 
 from .command import WAS_ENDED
 from .schedule import MOST_TEXT, Work
@@ -28,7 +29,6 @@ _FAST_BYTES = 1 << 20
 PAUSE_S = 0.05
 REST_S = 1.0
 """How long to wait for the last output when the command has ended (s)."""
-_SEALS = fcntl.F_SEAL_WRITE | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_SEAL
 
 
 class Busy(Exception):
@@ -161,11 +161,11 @@ def environment(hook: HookSection, work: Work, roots: dict[str, str]) -> dict[st
 
 def _sealed(content: bytes) -> int:
     """A descriptor from which the content can be read, and through which nothing can be written."""
-    paths = os.memfd_create("paths", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    paths = memfd_create("paths")
     with open(paths, "wb", closefd=False) as file:
         file.write(content)
     os.lseek(paths, 0, os.SEEK_SET)
-    fcntl.fcntl(paths, fcntl.F_ADD_SEALS, _SEALS)
+    seal(paths)
     return paths
 
 

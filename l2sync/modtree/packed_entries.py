@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from itertools import chain, compress, starmap
+from itertools import chain, compress
 from typing import TypeAlias, cast, overload
 
 from l2sync.native.batch_loops import inspect_entries
@@ -187,7 +187,7 @@ class PackedTargets(Sequence[Target]):
     def _all(self) -> tuple[Target, ...]:
         if self._unpacked is None:
             expected = (None if old is None else unpack_sound(old) for old in self.expected)
-            targets = chain(self.exceptions, starmap(Target, zip(self.files, expected, strict=True)))
+            targets = chain(self.exceptions, map(Target, self.files, expected, strict=True))
             self._unpacked = tuple(sorted(targets, key=lambda target: target.entry.path))
         return self._unpacked
 

@@ -1,6 +1,6 @@
 /* What the parts of l2sync.native._compiled share. The Python twins in twin.py document each function. */
 #define _GNU_SOURCE
-#define Py_LIMITED_API 0x030B0000
+#define Py_LIMITED_API 0x030E0000
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
 

@@ -281,7 +281,7 @@ def _expand_record(path: bytes, record: bytes, commons: list[bytes]) -> bytes | 
             return None
     elif size >> 32 or len(content) != _DIGEST * (size > 0):
         return None
-    dots = list(map(_DOT.pack, struct.unpack_from(f">{count}Q", common, _COMMON), counters))
+    dots = list(map(_DOT.pack, struct.unpack_from(f">{count}Q", common, _COMMON), counters, strict=True))
     counts = is_deleted and bool(content), size > 0 and not is_deleted
     lengths = struct.pack(">HHBBBHI", len(path), 0, len(common) - author_at, 0, count, *counts)
     head = bytes((_FORMAT,)), common[: _COMMON - 3], time, struct.pack(">QQ", size, 0), dots[writer], lengths

@@ -54,7 +54,7 @@ def date_time(ns: int) -> str:
 def _told(form: str, at: float) -> str:
     try:
         return time.strftime(form, time.localtime(at))
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return "a time out of range"
 
 

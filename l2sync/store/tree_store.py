@@ -208,7 +208,7 @@ class TreeStore:
         """All that the index holds. Entries that can't be read are forgotten first: see `mend`. Raises ValueError."""
         try:
             return self._read_index()
-        except (ValueError, struct.error):
+        except ValueError, struct.error:
             if not self.mend():
                 raise
             return self._read_index()

@@ -61,7 +61,7 @@ class Installation:
             if vcs:
                 url = f"{vcs['vcs']}+{url}" + (f"@{vcs['requested_revision']}" if "requested_revision" in vcs else "")
             return url + (f"#subdirectory={origin['subdirectory']}" if "subdirectory" in origin else "")
-        except (ValueError, LookupError, TypeError, OSError):
+        except ValueError, LookupError, TypeError, OSError:
             return None
 
     def install_command(self, extra: Extra) -> str:
@@ -81,7 +81,7 @@ class Installation:
         try:
             receipt = tomllib.loads((self.prefix / "uv-receipt.toml").read_text())["tool"]
             programs = Path(receipt["entrypoints"][0]["install-path"]).parent
-        except (OSError, ValueError, LookupError):
+        except OSError, ValueError, LookupError:
             return None
         places = _variable("UV_TOOL_DIR", self.prefix.parent, _UV_TOOLS)
         places += _variable("UV_TOOL_BIN_DIR", programs, ".local/bin")

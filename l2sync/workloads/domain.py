@@ -14,6 +14,8 @@ import signal
 import subprocess
 from collections.abc import Iterator
 
+from l2sync.process.memfd import memfd_create
+
 from .virsh import Owner, Virsh, VirshError
 
 _POLL_INTERVAL_S = 0.5
@@ -84,7 +86,7 @@ class _Holder:
         signal.signal(signal.SIGTERM, self._on_sigterm)
         failure = "the VM can't be started"
         try:
-            with open(os.memfd_create("domain.xml"), "wb") as file:
+            with open(memfd_create("domain.xml"), "wb") as file:
                 file.write(self._virsh.definition(self._uuid, owner))
                 file.flush()
                 with _connect(self._virsh, file.fileno()) as connection:

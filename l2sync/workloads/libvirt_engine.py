@@ -75,7 +75,7 @@ class _RunningDomain:
         try:
             stats = await _in_thread(lambda: self._virsh.statistics(self._uuid, "--cpu-total", "--balloon"))
             now, spent, rss = time.monotonic(), stats["cpu.time"], stats["balloon.rss"]
-        except (VirshError, KeyError):
+        except VirshError, KeyError:
             return None
         (before, spent_before), self._measured = self._measured, (now, spent)
         return Usage(round((spent - spent_before) / 1e9 / (now - before), 2), rss << 10)

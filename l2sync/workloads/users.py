@@ -25,7 +25,7 @@ def look_up(user: str, gate_uid: int | None = None) -> Account:
     """The account of a user as whom commands may run, if it is listed. It may block. Raises UserRefused."""
     try:
         entry = pwd.getpwnam(user)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise UserRefused(f"there is no user {user}: create it") from None
     groups = os.getgrouplist(user, entry.pw_gid)
     if entry.pw_uid == 0 or 0 in groups:

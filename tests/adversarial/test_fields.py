@@ -45,7 +45,7 @@ def test_no_field_of_any_frame_beyond_its_bounds_harms_anybody(kind: Kind) -> No
             try:
                 mallory.tell(kind, body, to)
                 said += 1
-            except (FrameTooLong, LocalError):
+            except FrameTooLong, LocalError:
                 continue
             world.run(2 * MS)
     world.run(5 * SECOND)

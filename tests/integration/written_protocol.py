@@ -222,7 +222,7 @@ class Original:
             response = connection.getresponse()
             told: Answer = json.loads(response.read()) if response.status == 200 else {}
             return told
-        except (OSError, ValueError, http.client.HTTPException):
+        except OSError, ValueError, http.client.HTTPException:
             return {}
 
     def shown(self) -> Answer:

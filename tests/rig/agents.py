@@ -156,7 +156,7 @@ class Agent:
         """The output of `l2sync status --json`; None if no agent answers."""
         try:
             status: dict[str, Any] = json.loads(bytes(self.request(StatusQuery()).data))
-        except (NoAgent, RequestFailed):
+        except NoAgent, RequestFailed:
             return None
         return status
 

@@ -21,6 +21,7 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "l2sy
 _FRUGAL = ('APT::Get::Assume-Yes "true";', 'APT::Keep-Downloaded-Packages "false";', 'Acquire::GzipIndexes "true";')
 _LISTED = "deb $(REPO_URI) $(RELEASE) $(COMPONENT)"
 _KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
+PYTHON_PREFIX = "/opt/python"
 _MOUNTS = "/mnt"
 """Below it a root sees this host's directories that pip is set up to look in."""
 
@@ -79,6 +80,18 @@ def configure_sources(root: Path) -> dict[str, str]:
     options, mounts = _pip_options()
     (root / "etc/pip.conf").write_text("\n".join(["[global]", *options]) + "\n")
     return mounts
+
+
+def lend_python(root: Path) -> dict[str, str]:
+    """Link this Python into a root's /usr/local/bin, as Debian has none so recent. Returns as `configure_sources`."""
+    prefix, name = Path(sys.base_prefix).resolve(), "python{}.{}".format(*sys.version_info)
+    if prefix in (Path("/usr"), Path("/usr/local")):
+        raise BootstrapError(f"{name} has no directory of its own: name another one in L2SYNC_PYTHON")
+    link = root / "usr/local/bin" / name
+    link.parent.mkdir(parents=True, exist_ok=True)
+    link.unlink(missing_ok=True)
+    link.symlink_to(f"{PYTHON_PREFIX}/bin/{name}")
+    return {str(prefix): PYTHON_PREFIX}
 
 
 def _apt_proxies() -> list[str]:

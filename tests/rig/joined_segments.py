@@ -263,7 +263,7 @@ class JoinedSegments:
             try:
                 if not self._transmit(bridge.segment, bridge.port, one.frame, address, now):
                     self.counters["refused"] += 1
-            except (FrameTooLong, LinkDown):
+            except FrameTooLong, LinkDown:
                 self.counters["too_long"] += 1
 
     def _send(self, here: Bridge, there: Bridge, packet: bytes, now: int) -> None:

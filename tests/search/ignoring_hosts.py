@@ -49,7 +49,7 @@ class Rules(dict[str, tuple[str, ...]]):
                 body = pattern.removeprefix("!").removesuffix("/")
                 parts = body.removeprefix("/").split("/")
                 compared = names if "/" in body else names[-1:]
-                fits = len(parts) == len(compared) and all(map(fnmatchcase, compared, parts))
+                fits = len(parts) == len(compared) and all(map(fnmatchcase, compared, parts, strict=True))
                 if fits and (is_directory or not pattern.endswith("/")):
                     verdict = not pattern.startswith("!")
         return verdict

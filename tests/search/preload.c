@@ -6,6 +6,7 @@
 #include <dirent.h>
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <stdarg.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
@@ -134,6 +135,14 @@ static int translated(int result, void *found) {
 STAT_FAMILY()
 STAT_FAMILY(64)
 
+/* What a Python calls that was built for a C library before 2.33. */
+int __xstat64(int version, const char *path, struct stat64 *to) { return (void)version, stat64(path, to); }
+int __lxstat64(int version, const char *path, struct stat64 *to) { return (void)version, lstat64(path, to); }
+int __fxstat64(int version, int fd, struct stat64 *to) { return (void)version, fstat64(fd, to); }
+int __fxstatat64(int version, int fd, const char *path, struct stat64 *to, int flags) {
+    return (void)version, fstatat64(fd, path, to, flags);
+}
+
 int statx(int fd, const char *path, int flags, unsigned mask, struct statx *to) {
     int result = NEXT(statx)(fd, path, flags, mask | STATX_MTIME | STATX_CTIME, to);
     if (result || scratch < 0 || !is_stamp(to->stx_ctime.tv_sec)) return result;
@@ -199,4 +208,15 @@ ssize_t getrandom(void *buffer, size_t size, unsigned flags) {
         ((unsigned char *)buffer)[at] = bits ^ bits >> 31;
     }
     return size;
+}
+
+/* A Python that was built for a C library before 2.25 gets its random bytes by this. */
+long syscall(long number, ...) {
+    long words[6];
+    va_list arguments;
+    va_start(arguments, number);
+    for (int at = 0; at < 6; at++) words[at] = va_arg(arguments, long);
+    va_end(arguments);
+    if (number == SYS_getrandom) return getrandom((void *)words[0], words[1], words[2]);
+    return NEXT(syscall)(number, words[0], words[1], words[2], words[3], words[4], words[5]);
 }

@@ -186,7 +186,7 @@ async def _converge(world: World, calm_s: float) -> None:
             if calm or world.difference() is None:
                 break
         statuses = [await _attend(world, host) for host in world.hosts]
-        lacking = world.difference() or next(filter(None, map(_not_in_sync, world.hosts, statuses)), None)
+        lacking = world.difference() or next(filter(None, map(_not_in_sync, world.hosts, statuses, strict=True)), None)
         if lacking is None and (calm or not calm_s):
             return
         if lacking is not None and world.now - began > CONVERGENCE:

@@ -14,6 +14,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from l2sync.store.fs.libc import checked, libc
+
+_PIDFD_OPEN = 434
+"""Its number on all architectures. A Python that was built for an old C library lacks `os.pidfd_open`."""
 _TICK = os.sysconf("SC_CLK_TCK")
 _CPUCLOCK_SCHED = 2
 
@@ -46,7 +50,7 @@ class Metered:
     def wait(self, deadline: float) -> int:
         """The exit status. It sleeps on a pidfd, since polling would take CPU time from it. Raises TimeoutError."""
         if self.poll() is None:
-            descriptor = os.pidfd_open(self.pid)
+            descriptor = checked(libc.syscall(_PIDFD_OPEN, self.pid, 0))
             try:
                 select.select([descriptor], [], [], max(0.0, deadline - time.monotonic()))
             finally:

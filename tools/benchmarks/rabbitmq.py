@@ -86,7 +86,7 @@ class OfRabbitmq:
         try:
             with host.entered():
                 self._channel(host.number)
-        except (AMQPError, OSError):
+        except AMQPError, OSError:
             return False
         return True
 

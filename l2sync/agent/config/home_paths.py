@@ -31,5 +31,5 @@ def expand_home_in(file: str, path: str) -> str:
 
     try:
         return pwd.getpwuid(os.stat(file).st_uid).pw_dir.rstrip("/") + path[1:] or "/"
-    except (OSError, KeyError):
+    except OSError, KeyError:
         return expand_home(path)

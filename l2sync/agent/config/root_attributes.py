@@ -19,6 +19,6 @@ def root_attributes(tree: TreeSection) -> RootAttributes | None:
         by_name = tree.owners == "name"
         user = pwd.getpwuid(status.st_uid).pw_name if by_name and status.st_uid else status.st_uid
         group = grp.getgrgid(status.st_gid).gr_name if by_name and status.st_gid else status.st_gid
-    except (OSError, KeyError):
+    except OSError, KeyError:
         return None
     return RootAttributes(user, group, stat.S_IMODE(status.st_mode))

@@ -257,7 +257,7 @@ def check_version(file: Path) -> None:
             FORMAT.decode(lines.readline(PIECE))
     except LaterFormat:
         raise
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # reported when the log is read
 
 

@@ -185,7 +185,7 @@ class ControlServer:
             self._conversations.add(conversation)
             try:
                 await conversation.hold()
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 pass
             except Exception as error:
                 self._log.error("control_request_failed", exc_info=error)
@@ -250,7 +250,7 @@ class _Conversation:
                 if self._last_reply is not None:
                     await self._send(encode_line(self._last_reply))
                 nursery.cancel_scope.cancel()
-        except* (trio.BrokenResourceError, trio.ClosedResourceError):
+        except* trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         finally:
             with contextlib.suppress(trio.WouldBlock, trio.EndOfChannel):

@@ -35,7 +35,7 @@ def machine_fault(state_dir: Path, name: str, config: str, machine_id: Path = MA
     if_copy = f"if this host is a copy, delete {state_dir} and set another node name"
     try:
         owner = MACHINE.load(state_dir)
-    except (LaterFormat, PermissionError, NotADirectoryError):
+    except LaterFormat, PermissionError, NotADirectoryError:
         return None  # the checks of formats and of the state directory report these
     except (OSError, ValueError) as error:
         reason = f"{state_dir / FILE_NAME} cannot be read, so this host may be a copy of another: {error}"
@@ -65,6 +65,6 @@ def claim_state(state_dir: Path, name: str, config: str, machine_id: Path = MACH
 def _machine(file: Path) -> str:
     try:
         found = file.read_text().strip()
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return ""
     return "" if found == "uninitialized" else found

@@ -49,7 +49,7 @@ class StateFile(Generic[T]):
             self.load(directory)
         except LaterFormat:
             raise
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
 
     def save(self, directory: Path, content: T) -> None:

@@ -70,7 +70,7 @@ def _to_journal() -> bool:
     """Whether stderr is connected to systemd's journal (systemd.exec(5))."""
     try:
         status = os.fstat(sys.stderr.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 

@@ -55,7 +55,7 @@ class Backpressure:
                 with trio.move_on_after(_RETRY_S):
                     await trio.lowlevel.wait_writable(self._link.fileno())
                 return True
-            except (LinkDown, trio.ClosedResourceError):
+            except LinkDown, trio.ClosedResourceError:
                 pass
         await trio.lowlevel.checkpoint()
         return False

@@ -160,7 +160,7 @@ class EffectRunner:
                 return api.SendRun(effect.frames[taken:], effect.address)
         except FrameTooLong as error:
             self._log.warning("frame_too_long", reason=str(error))
-        except (LinkDown, trio.ClosedResourceError):
+        except LinkDown, trio.ClosedResourceError:
             pass  # the frames are lost, as can happen on any segment; reliable messages are sent again
         self.backpressure.reset()
         return None

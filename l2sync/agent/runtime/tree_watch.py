@@ -307,7 +307,7 @@ class TreeWatch:
                     await self._drain()
                 if self.watcher is watcher and watcher.outgrown:
                     await self._begin()
-            except (trio.ClosedResourceError, OSError, ValueError):
+            except trio.ClosedResourceError, OSError, ValueError:
                 await trio.lowlevel.checkpoint()
 
     async def _drain(self) -> None:

@@ -62,7 +62,7 @@ class HeldResults:
         elif (
             (event.looked is None and self.changes)
             or any(one.whole for one in self.events)
-            or any(map(self._must_take, taken, taken.values()))
+            or any(map(self._must_take, taken, taken.values(), strict=True))
         ):
             self.events.append(replace(event, observations=()))
             taken = _with_all(event, taken)

@@ -140,7 +140,7 @@ class ZookeeperRegistry:
         if unknown or self._hosts.missing or self._queue.missing:
             try:
                 self._numbers = await self._assign_number(segment)
-            except (BadVersionError, NoNodeError):
+            except BadVersionError, NoNodeError:
                 raise Unavailable("somebody has changed the list of segments at the same time") from None
         if self._here is not None:
             await self._listing.publish(self._here, any(entry.held for entry in self._entries.values()))
@@ -315,7 +315,7 @@ def _parse_candidate(name: str) -> tuple[str, str] | None:
     try:
         fields = msgspec.json.decode(name[:-_SEQUENCE_DIGITS], type=dict[str, str])
         return fields["segment"], fields["host"]
-    except (msgspec.DecodeError, KeyError):
+    except msgspec.DecodeError, KeyError:
         return None
 
 

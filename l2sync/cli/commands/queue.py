@@ -28,6 +28,7 @@ from l2sync.cli.status.queues import render_queues
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError, RequestFailed
 from l2sync.process.boot_clock import boot_time
+from l2sync.process.memfd import memfd_create
 from l2sync.schema.queues import (
     MAX_PAYLOAD,
     RETRY_DELAY_S,
@@ -208,7 +209,7 @@ def _run(
         "L2SYNC_TOKEN": str(message.token),
     }
     try:
-        with open(os.memfd_create("message"), "w+b") as stdin:
+        with open(memfd_create("message"), "w+b") as stdin:
             stdin.write(message.payload)
             stdin.seek(0)
             status = Group(lease).run(command, stdin.fileno())

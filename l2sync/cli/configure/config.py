@@ -132,7 +132,7 @@ def _extended(change: Transaction, key: str, field: FieldInfo, items: list[Any])
     """The list that is in force for a key, and the items that it lacks. Raises Failure."""
     try:
         converted(field, [])
-    except (ValueError, msgspec.ValidationError):
+    except ValueError, msgspec.ValidationError:
         raise Failure(f"{key} is not a list; leave out --add", Code.USAGE) from None
     old = _effective(change.document, key, field) or []
     return with_items(old if isinstance(old, list | tuple) else [old], items)

@@ -133,5 +133,5 @@ def _is_unprivileged(name: str) -> bool:
 def _user_id(name: str) -> int | None:
     try:
         return pwd.getpwnam(name).pw_uid
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import stat
 import subprocess
 import sys
@@ -102,10 +103,10 @@ def _check_way_to(path: Path) -> None:
 
 
 def _check_writers_of_way_to(path: Path) -> None:
-    """A missing path counts, too: whoever can create python311.zip can replace the standard library."""
+    """A missing path counts, too: whoever can create python314.zip can replace the standard library."""
     try:
         found = who_changes(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         parent = next(place for place in path.resolve().parents if place.exists())
         who = who_writes(parent.stat())
         found = None if who is None else (who, str(parent))
@@ -154,11 +155,17 @@ def safe_install() -> list[str]:
     wanted = f"l2sync[gate] @ {source}" if source else "./PATH-OF-THE-WHEEL[gate]"
     clear = ["--clear"] if Path(sys.prefix) == _SAFE_PREFIX else []
     commands = (
-        ["/usr/bin/python3", "-m", "venv", *clear, str(_SAFE_PREFIX)],
+        [_system_python(), "-m", "venv", *clear, str(_SAFE_PREFIX)],
         [f"{_SAFE_PREFIX}/bin/pip", "install", wanted],
         [f"{_SAFE_PREFIX}/bin/l2sync", "service", "install"],
     )
     return [f"    {shlex.join(command)}" for command in commands]
+
+
+def _system_python() -> str:
+    """This version of Python where an administrator installs it, and not as `PATH` may find it in a home directory."""
+    name = "python{}.{}".format(*sys.version_info)
+    return shutil.which(name, path="/usr/bin:/usr/local/bin") or f"/usr/local/bin/{name}"
 
 
 def _is_within(path: Path, directories: Iterable[Path]) -> bool:

@@ -15,7 +15,7 @@ from .host_files import LAUNCHER, UNITS, host_files, unit_names
 from .marked_files import MarkedFiles
 
 PROGRAM = Path("/usr/bin/l2sync")
-_PACKAGE = Environment(PROGRAM, Path("/usr/bin/python3"), ())
+_PACKAGE = Environment(PROGRAM, Path("/usr/lib/l2sync/bin/python"), ())
 _PACKAGE_UNITS = Path("/lib/systemd/system")
 _MANUAL_PREFIX = Path("/opt/l2sync")
 _RUNS_L2SYNC = re.compile(r'^ExecStart=(?:"(/[^"]*/l2sync)"|(/\S*/l2sync)) ', re.MULTILINE)

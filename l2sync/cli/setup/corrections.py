@@ -45,7 +45,7 @@ def has_met_others(config: Config) -> bool:
     """Whether the agent has ever met another host. If that is unknown, it may have."""
     try:
         return any(name != config.node.name for name in NODES.load(Path(config.node.state_dir)) or ())
-    except (OSError, ValueError, LaterFormat):
+    except OSError, ValueError, LaterFormat:
         return True
 
 

@@ -116,7 +116,7 @@ def _group_names(unit: InstalledUnit) -> list[str]:
 def _group_id(name: str) -> int | None:
     try:
         return int(name) if name.isdecimal() else grp.getgrnam(name).gr_gid
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 

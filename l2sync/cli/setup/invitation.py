@@ -143,7 +143,7 @@ def parse_invitation(data: bytes) -> Invitation:
     try:
         block = msgspec.json.decode(_payload(bodies.pop()), type=_Block)
         trees = msgspec.json.decode(_payload(settings.pop()), type=dict[str, dict[str, Any]]) if settings else {}
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         raise InvitationError(
             "it has a setting or a value that this release does not accept; run the same release on both hosts"
         ) from None

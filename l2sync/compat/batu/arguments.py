@@ -82,7 +82,7 @@ def read_json(value: Any) -> Any:
 def _decode(text: bytes, what: str) -> Any:
     try:
         return _json(text)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         raise BatuError(f"{what} is not JSON") from None
 
 

@@ -85,7 +85,7 @@ def _number(name: str, value: Any) -> int | float:
     """Parse a positive number, which may be given as a string. Raises BatuError."""
     try:
         number = float(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         number = 0
     if not 0 < number <= _MAX_NUMBER:
         raise BatuError(f"{name} is no number from 1 to {_MAX_NUMBER}")

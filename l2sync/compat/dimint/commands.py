@@ -55,5 +55,5 @@ async def handle_node_message(message: Message, caller: Caller, commands: Comman
 def _is_request(part: bytes, commands: Commands) -> bool:
     try:
         return command(part) in commands
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return False

@@ -32,7 +32,7 @@ async def push(ip: str, port: int, message: Message | None, within_s: float) -> 
                     with trio.move_on_after(_LINGER_S):
                         while await stream.receive_some(_MAX_BYTES):
                             pass
-        except (OSError, trio.BrokenResourceError, ProtocolError):
+        except OSError, trio.BrokenResourceError, ProtocolError:
             pass
     return reached
 

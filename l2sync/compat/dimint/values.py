@@ -89,6 +89,6 @@ def _is_json(value: bytes) -> bool:
     try:
         value.decode()
         _check(value)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return False
     return True

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import codecs
-import os
 from typing import Literal
 
 import msgspec
@@ -12,6 +11,7 @@ import trio
 from l2sync.base.display_path import display_path
 from l2sync.base.error_text import reason_of
 from l2sync.base.text import to_utf8, wide_encoding
+from l2sync.process.memfd import memfd_create
 from l2sync.schema.browse import FileContent
 
 from .errors import Refused
@@ -84,7 +84,7 @@ def _text_format(content: bytes, text: bytes) -> dict[str, str]:
 async def _unified_diff(old: bytes, new: bytes) -> bytes:
     """The output of diff(1). Unlike difflib, it can be ended, and holds no GIL while workloads' leases are due."""
     try:
-        with open(os.memfd_create("diff"), "wb") as file, trio.fail_after(TIMEOUT_S):  # noqa: ASYNC230
+        with open(memfd_create("diff"), "wb") as file, trio.fail_after(TIMEOUT_S):  # noqa: ASYNC230
             file.write(old)
             file.flush()
             command = ["diff", "-a", "-u", f"/proc/self/fd/{file.fileno()}", "-"]

@@ -52,7 +52,7 @@ class LocalUsers:
             status = os.stat(self._control_socket)
             account = pwd.getpwuid(user)
             groups = os.getgrouplist(account.pw_name, account.pw_gid)
-        except (OSError, KeyError):
+        except OSError, KeyError:
             return False  # there is no agent, or no such user
         return bool(status.st_mode & stat.S_IWGRP) and status.st_gid in groups
 

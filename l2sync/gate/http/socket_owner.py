@@ -82,7 +82,7 @@ def overflow_user() -> int:
     """The number that stands for all users that this process can't see. Root may set it while the host starts."""
     try:
         return int(Path("/proc/sys/kernel/overflowuid").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 65534
 
 

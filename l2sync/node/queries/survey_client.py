@@ -186,7 +186,7 @@ class SurveyClient:
         except RemoteError as error:
             self.heard[error.reason] += 1
             return
-        except (InvalidPath, ValueError):
+        except InvalidPath, ValueError:
             self.heard["malformed"] += 1
             return
         if answer.echo != self.nonce:

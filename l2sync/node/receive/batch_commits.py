@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, MutableMapping
 from dataclasses import dataclass
-from itertools import count
 
 from l2sync.base.commit_outcome import Outcome
 from l2sync.base.deadlines import earliest
@@ -71,7 +70,7 @@ class BatchCommits:
         self._batches = batches
         self._staging = staging
         self._receive_budget = receive_budget
-        self._numbers = count(1)
+        self._last_number = 0
         self._last_plans = PerTree(lambda _: _LastPlan())
         self._next_sweep = 0
         self._paused: set[str] = set()
@@ -165,7 +164,8 @@ class BatchCommits:
             last.not_before = now + _REST_PER_RECORD * len(shared.pending)
         if commit is None:
             return
-        key = self.ctx.cluster.session, next(self._numbers)
+        self._last_number += 1
+        key = self.ctx.cluster.session, self._last_number
         batch = IncomingBatch(key, self.ctx.cluster.id, shared, ContentState.STAGED, CommitState.QUEUED)
         self._batches[key] = batch
         self.commit_queue.add(batch)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Set
-from itertools import count
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
@@ -45,7 +44,7 @@ class OpeningChecks(Component):
     def __init__(self, context: Context, earlier: Callable[[SharedTree, BatchKey], Iterable[PackedEntries]]) -> None:
         self.ctx = context
         self._earlier = earlier
-        self._numbers = count(1)
+        self._last_number = 0
         self._checks: list[OpeningCheck] = []
 
     def of(self, shared: SharedTree) -> list[OpeningCheck]:
@@ -81,7 +80,8 @@ class OpeningChecks(Component):
     def _begin(self, shared: SharedTree, key: BatchKey, openings: dict[TreePath, Entry], now: int) -> None:
         if not openings or (peer := self.ctx.cluster.cluster_state.sessions.get(key[0])) is None:
             return
-        query = SubtreeQuery(peer.session, next(self._numbers), [])
+        self._last_number += 1
+        query = SubtreeQuery(peer.session, self._last_number, [])
         is_behind = not (shared.caught_up.with_peer(peer, key[1]) or shared.joining)
         overtaken = dict[TreePath, list[Entry]]()
         for entry in self._files_to_come(shared, key, openings.keys()):

@@ -112,7 +112,7 @@ class ContentSources:
                         continue
                     self._writes.watch_file(path, held, giver.row.signature)
                     held.link(staged, area)
-            except (Swapped, CrossDevice):
+            except Swapped, CrossDevice:
                 continue
             self.linked[paths.pop(at)] = job
             self._writes.note_source(job.path, status)

@@ -197,7 +197,7 @@ class CommitDirectories:
                 self._pending[job.path] = Access.of(entry)
                 return False
             self._give(job, entry, directory)
-        except (Raced, Unsynced, OSError, ValueError, OverflowError):
+        except Raced, Unsynced, OSError, ValueError, OverflowError:
             with contextlib.suppress(OSError):  # a scan would take what `narrow` has left for a user's change
                 is_as_left = (owner_of(os.fstat(directory)), xattrs.read(directory)) == (owner_of(status), there)
                 if is_as_left and job.narrowed is not None and not self._would_expose(before):

@@ -27,7 +27,7 @@ class Forwarding:
         self._enter = enter
         self.needed = False
 
-    def ahead_of(self, jobs: list[Job]) -> Generator[Job, None, None]:
+    def ahead_of(self, jobs: list[Job]) -> Generator[Job]:
         """Yield the jobs, each when it is ready to be put in place. Close the iterator at the end. Raises OSError."""
         done = 0
         for job in jobs:

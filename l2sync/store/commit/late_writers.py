@@ -107,7 +107,7 @@ class LateWriters:
         for one in held:
             try:
                 self._release(one)
-            except (InUse, Raced):
+            except InUse, Raced:
                 self._make_stray(one, "it was opened for writing during the change")
             except Exception as error:  # it must not leave the other files untested (decision 52)
                 self._make_stray(one, getattr(error, "strerror", None) or str(error))

@@ -125,7 +125,7 @@ class Outcomes:
             self.wait(job, error.below)
         except (ValueError, OverflowError) as error:  # the file system can't store such an entry
             self.fail(job, str(error))
-        except (Paused, sqlite3.Error):
+        except Paused, sqlite3.Error:
             raise
         except OSError as error:
             if error.errno in NOT_THERE and parent(job.path) in self.blocked:

@@ -209,7 +209,7 @@ def _give(
         _set(entry, file, status, there, xattrs)
         if has_time:
             os.utime(file, ns=(entry.mtime_ns, entry.mtime_ns))
-    except (OSError, ValueError, OverflowError):
+    except OSError, ValueError, OverflowError:
         _put_back(entry, file, status, there, xattrs)
         raise
 
@@ -224,7 +224,7 @@ def _put_back(entry: Entry, file: int | bytes, status: os.stat_result, there: At
     """Restore the old attributes, because a scan would take half-changed ones for a user's change."""
     try:
         _set(with_attributes(entry, status, there), file, _status(file), xattrs.read(file), xattrs)
-    except (OSError, ValueError, OverflowError):
+    except OSError, ValueError, OverflowError:
         return
 
 

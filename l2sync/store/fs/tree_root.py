@@ -85,7 +85,7 @@ class System:
         """Whether the private directory has a copy area: see `copy_area`. Whoever makes or removes it sets this."""
         try:
             os.stat(COPIES, dir_fd=self.private, follow_symlinks=False)
-        except (FileNotFoundError, PermissionError):  # there is no private directory, or it isn't the agent's
+        except FileNotFoundError, PermissionError:  # there is no private directory, or it isn't the agent's
             return False
         return True
 

@@ -97,7 +97,7 @@ class Resolver:
                 os.fsync(directory)
             if self._keeping is not None:
                 self._keeping.sync()
-        except (Raced, InUse):
+        except Raced, InUse:
             raise CannotResolve("it is being changed at this moment: try again") from None
         finally:
             batch.close()

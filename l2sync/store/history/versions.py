@@ -565,7 +565,7 @@ def _named(place: TreePath, child: bytes) -> tuple[TreePath, int] | None:
     try:
         path = tree_path(place[len(AREA) + 1 :])
         when = datetime.strptime(match[1].decode(), "%Y%m%d-%H%M%S").replace(tzinfo=UTC)
-    except (InvalidPath, ValueError):
+    except InvalidPath, ValueError:
         return None
     return path, (when - _EPOCH) // timedelta(seconds=1) * 1_000_000_000 + int(match[2])
 

@@ -21,7 +21,7 @@ def synced_by_first_release(root: Path, index: Path) -> bool:
             migrated = db.execute("SELECT 1 FROM sqlite_master WHERE name='blind'").fetchone() is not None
         with contextlib.closing(Beneath(root)) as beneath:
             mark = read_mark(beneath.home) or b""
-    except (OSError, sqlite3.Error):
+    except OSError, sqlite3.Error:
         return False
     same_tree = mark.partition(b" ")[0].decode(errors="replace") == meta.get("marker")
     return same_tree and (FIRST_RELEASE in meta or not migrated)

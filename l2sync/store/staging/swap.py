@@ -247,7 +247,7 @@ class Swapper:
             if not is_checked:
                 raise InUse if has_writer(spare, area) else Raced
             self.dispose(spare, area, os.stat(spare, dir_fd=area, follow_symlinks=False), keep)
-        except (OSError, Raced):
+        except OSError, Raced:
             if ours is None:
                 self.put_back(spare, area, child, directory)
             else:
@@ -272,7 +272,7 @@ class Swapper:
         try:
             os.fsync(area)
             self.take(child, directory, PARTIAL, area, expected)
-        except (OSError, Raced):
+        except OSError, Raced:
             os.unlink(spare, dir_fd=area)
             raise
 
@@ -411,7 +411,7 @@ class Swapper:
                 try:
                     _check_moved(staged, area, old)
                     self.dispose(staged, area, old.status, keep, freeing)
-                except (OSError, Raced):
+                except OSError, Raced:
                     exchanged = Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status), guard.is_intact)
                     self._give_back(staged, area, child, directory, exchanged)
                     raise
@@ -440,7 +440,7 @@ class Swapper:
         if is_placed:
             try:
                 self.dispose(spare, refuge, old.status, keep)
-            except (OSError, Raced):  # it can't be kept, and users may have written to the new file by now
+            except OSError, Raced:  # it can't be kept, and users may have written to the new file by now
                 name_stray(spare, refuge, child)
         return is_placed
 
@@ -459,7 +459,7 @@ class Swapper:
             return False
         try:
             self.dispose(spare, area, old.status, keep, freeing)
-        except (OSError, Raced):
+        except OSError, Raced:
             self.put_back(spare, area, child, directory)
             raise
         return True
@@ -477,7 +477,7 @@ class Swapper:
             return False
         try:
             _check_moved(spare, area, old)
-        except (OSError, Raced):
+        except OSError, Raced:
             self.put_back(spare, area, child, directory)
             raise
         return True
@@ -501,7 +501,7 @@ class Swapper:
     def _return(self, spare: bytes, area: int, child: bytes, directory: int) -> None:
         try:
             self._move_whole(spare, area, child, directory)
-        except (Raced, NoSafeRename):
+        except Raced, NoSafeRename:
             self._put_beside(spare, area, child, directory)
 
     def _move_whole(self, spare: bytes, area: int, child: bytes, directory: int) -> None:

@@ -17,11 +17,11 @@ import yaml
 
 from l2sync.cli.demo.lab import Host, command_output
 from tests.rig.agents import PATIENCE_S, wait
-from tests.rig.debian_roots import cached_root, configure_sources
+from tests.rig.debian_roots import cached_root, configure_sources, lend_python
 from tests.rig.routed_lab import RoutedLab
 from tests.system.store.test_mounted_files import container
 
-from .debian import SUITE
+from .debian import PYTHON, SUITE
 from .name_server import NAME_SERVER, name_server
 from .pages import ROOT, lines
 
@@ -45,7 +45,10 @@ def build_from_dockerfile(place: Path) -> None:
 
     base = buildah("from", "scratch")
     buildah("add", base, str(cached_root(SUITE, ["apt"])), "/")
-    volumes = [f"--volume={path}:{to}:ro" for path, to in configure_sources(Path(buildah("mount", base))).items()]
+    for prefix, target in lend_python(root := Path(buildah("mount", base))).items():
+        shutil.copytree(prefix, root / target[1:], symlinks=True)
+    (root / "usr/local/bin/python3").symlink_to(PYTHON)
+    volumes = [f"--volume={path}:{to}:ro" for path, to in configure_sources(root).items()]
     buildah("commit", "--rm", base, "localhost/base")
     options = ["--pull-never", "--isolation=chroot", "--build-arg=BASE=localhost/base", *volumes]
     buildah("build", *options, f"--tag={COMPOSE['image']}", str(ROOT))

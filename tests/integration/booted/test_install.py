@@ -11,6 +11,7 @@ import pytest
 import l2sync
 
 from .conftest import INSTALL_LINE, LATER, SITE_PACKAGES, Hosts, offer
+from .debian import PYTHON
 from .machine import Machine
 from .pages import INSTALL, ROOT, UPGRADE, blocks, lines
 
@@ -71,11 +72,17 @@ def test_an_installation_is_complete_and_starts_nothing(hosts: Hosts, package: P
     bundled = re.findall(r"^(?!setuptools)([\w-]+)==(\S+)", locks, re.MULTILINE)
     assert bundled and all(f"\n{name} {at}\n\n--- " in licences.lower().replace("_", "-") for name, at in bundled)
 
-    # An upgrade of Python compiles the bytecode again
+    # After a change of Python, the bytecode is compiled again
     bytecode = f"ls {SITE_PACKAGES}/l2sync/gate/__pycache__/wiring.*.pyc"
-    web.do(f"rm $({bytecode})")
-    web.do("apt-get install --reinstall python3-minimal", network=True)
-    web.do(bytecode)
+    web.do(f"rm $({bytecode}) /usr/lib/l2sync/bin/python")
+    web.do("dpkg-trigger --by-package=l2sync --no-await /usr/bin/python3.14 && dpkg --triggers-only --pending")
+    web.do(f"{bytecode} && l2sync version")
+
+    # Without a Python, an upgrade ends before it changes anything
+    web.do(f"mv {PYTHON} /root/python")
+    refused = web.run("dpkg --install l2sync_*.deb")
+    assert refused.returncode and "needs python3.14 or python3.15" in refused.stderr
+    web.do(f"mv /root/python {PYTHON} && l2sync version")
     web.halt()
 
 

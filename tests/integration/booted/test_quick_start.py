@@ -64,7 +64,7 @@ def test_three_hosts_from_installation_to_removal(hosts: Hosts, later_package: P
     for host in everyone:
         assert "the agent's data path: compiled" in host.do("l2sync version")
         host.do(FETCH.format("10000/l2sync/v1/status"))
-    assert "3.11" in (pythons := "".join(host.do("python3 --version") for host in everyone)) and "3.13" in pythons
+    assert {host.do("cut -d. -f1 /etc/debian_version") for host in everyone} == {"12\n", "13\n"}
 
     hook = others[-1].root / "etc/l2sync/l2sync.toml"
     hook.write_text(hook.read_text() + '[[hook]]\ntree = "www"\nrun = ["cp", "/srv/www/index.html", "/root/seen"]\n')

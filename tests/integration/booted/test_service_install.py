@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from .conftest import Hosts
+from .debian import PYTHON
 from .machine import Machine
 from .pages import ROOT
 
@@ -34,7 +35,7 @@ def install_wheel(host: Machine, place: Path) -> None:
     build_wheel(place, host.root / "root/dist")
     shutil.copy(ROOT / "requirements.lock", host.root / "root")
     pip = f"{VENV}/bin/pip install --no-compile"
-    host.type(["apt-get install --no-install-recommends python3-venv ca-certificates", f"python3 -m venv {VENV}"])
+    host.type(["apt-get install --no-install-recommends ca-certificates", f"{PYTHON} -m venv {VENV}"])
     host.type([f"{pip} --require-hashes -r requirements.lock", f"{pip} --no-deps dist/*.whl"])
 
 

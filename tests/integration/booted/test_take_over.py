@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from .conftest import INSTALL_LINE, Hosts
+from .debian import PYTHON
 from .machine import Machine
 from .pages import ROOT
 
@@ -35,7 +36,7 @@ DROP_IN = "/etc/systemd/system/l2sync.service.d/override.conf"
 def make_environment(web: Machine) -> None:
     """A virtual environment at /opt/l2sync. It is the package's, because pip would take half a minute for the same."""
     web.do("dpkg-deb --extract l2sync_*.deb files && mv files/usr/lib/l2sync /opt/ && rm -r files")
-    web.do("cd /opt/l2sync/bin && ln -sf /usr/bin/python3 python && sed -i '1c#!/opt/l2sync/bin/python' l2sync")
+    web.do(f"cd /opt/l2sync/bin && ln -sf {PYTHON} python && sed -i '1c#!/opt/l2sync/bin/python' l2sync")
 
 
 def install_e8db0998(web: Machine) -> None:
@@ -47,10 +48,9 @@ def install_e8db0998(web: Machine) -> None:
     ):
         with tarfile.open(archive) as opened:
             opened.extractall(target)
-    python = web.do("python3 --version").split()[1]
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", "--only-binary", ":all:"]
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile"]
     dropped = [f"{name}=={version(name)}" for name in ("zfec", "pathspec")]
-    subprocess.run([*pip, "--python-version", python, "--target", packages, *dropped], check=True)
+    subprocess.run([*pip, "--target", packages, *dropped], check=True)
     web.do("sed -i 's/import start$/import main as start/; s/cli.__main__/cli.main/' /opt/l2sync/bin/l2sync")
     web.type(BY_HAND)
     # With it, the running gate's dynamic user has a name, which the fixed user needs.

@@ -61,7 +61,7 @@ def parser(data: bytes) -> None:
             payload = unpack_updtree(message)
             for packed in payload.entries if isinstance(payload, Entries) else ():
                 unpack_entry(packed)
-    except (RemoteError, MalformedEntry, InvalidPath):
+    except RemoteError, MalformedEntry, InvalidPath:
         return
 
 

@@ -96,7 +96,7 @@ class QueueUsers:
                 with Client(rng.choice(self._agents).socket) as client:
                     while not self._is_over(work):
                         work(client, rng)
-            except (NoAgent, _Unknown):
+            except NoAgent, _Unknown:
                 self._ends.wait(rng.uniform(0, 0.5))
             except BaseException as error:
                 self._broken.append(error)

@@ -68,7 +68,7 @@ class Agent:
     def session(self) -> str | None:
         try:
             return self.status()["node"]["session"]
-        except (NoAgent, RequestFailed):
+        except NoAgent, RequestFailed:
             return None
 
     def put(self, name: str, text: str) -> None:
@@ -86,7 +86,7 @@ class Agent:
     def in_sync_with(self, others: int) -> bool:
         try:
             found = self.status()
-        except (NoAgent, RequestFailed):
+        except NoAgent, RequestFailed:
             return False
         return bool(found["in_sync"]) and sum(p["state"] == "online" for p in found["peers"]) == others
 

@@ -23,7 +23,7 @@ print(sys.modules["click"].__file__)
 """
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="the oldest versions have wheels for the oldest Python")
+@pytest.mark.skipif(sys.version_info >= (3, 15), reason="the oldest versions have wheels for the oldest Python")
 def test_agents_and_a_gate_run_on_the_lower_bounds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     libraries = tmp_path / "libraries"
     pins = [f"{package}=={version}" for package, version in wanted(("gate",)).items()]

@@ -88,7 +88,7 @@ def test_it_stays_within_its_bounds_however_long_paths_are(tmp_path: Path, monke
 
 def test_a_file_is_read_a_line_at_a_time(tmp_path: Path) -> None:
     kept = ChangeLog(tmp_path, Clock())
-    kept.note("www", added(*(f"{number}" for number in range(10_000))), here=True)
+    kept.note("www", added(*(f"{number}" for number in range(20_000))), here=True)
     kept.write()
     size = sum(file.stat().st_size for file in tmp_path.iterdir())
     tracemalloc.start()

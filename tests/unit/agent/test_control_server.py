@@ -58,7 +58,7 @@ async def test_the_socket_is_for_owner_and_group_only(tmp_path: Path):
         *(b'{"request":"flush","timeout_s":-5}', b'{"request":"lock","paths":[],"wait_s":1e300}'),
         b'{"request":"why","where":{"path":"YQ=="},"timeout_s":1e300}',
         *(b'{"request":"flush","tree":"\xff"}', b'{"request":"queue_free","token":18446744073709551616}'),
-        pytest.param(b'{"new":' + b"[" * 100_000 + b"]" * 100_000 + b',"request":"status"}', id="deep"),
+        pytest.param(b'{"new":' + b"[" * 500_000 + b"]" * 500_000 + b',"request":"status"}', id="deep"),
     ],
 )
 async def test_nonsense_is_refused_and_the_connection_goes_on(tmp_path: Path, line: bytes):

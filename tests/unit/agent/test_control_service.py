@@ -169,11 +169,11 @@ async def test_the_agent_asks_no_file_system_about_a_clients_path(
             asked.append(place)
             raise AssertionError("this would never end")
 
-        for name in ("realpath", "lexists", "exists"):
-            monkeypatch.setattr(os.path, name, never)
         queries = {"lock": LockQuery((where,)), "why": WhyQuery(where), "approve": DecideQuery(where)}
         queries |= {"restore": RestoreQuery(where), "versions": VersionsQuery(where)}
-        with pytest.raises(RequestFailed) as caught:
+        with monkeypatch.context() as patched, pytest.raises(RequestFailed) as caught:
+            for name in ("realpath", "lexists", "exists"):
+                patched.setattr(os.path, name, never)
             await d.ask(queries[kind])
         assert (caught.value.code, asked) == ("unknown_tree" if kind == "approve" else "outside", [])
 

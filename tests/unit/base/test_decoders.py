@@ -13,8 +13,8 @@ class Named(msgspec.Struct):
 @pytest.mark.parametrize(
     ("decode", "sent"),
     [
-        (json_decoder(Named), b'{"new":' + b"[" * 100_000 + b"]" * 100_000 + b',"name":"a"}'),
-        (msgpack_decoder(Named), b"\x82\xa3new" + b"\x91" * 100_000 + b"\x90\xa4name\xa1a"),
+        (json_decoder(Named), b'{"new":' + b"[" * 500_000 + b"]" * 500_000 + b',"name":"a"}'),
+        (msgpack_decoder(Named), b"\x82\xa3new" + b"\x91" * 500_000 + b"\x90\xa4name\xa1a"),
         (json_decoder(Named), b"\xff"),
         (msgpack_decoder(Named), b"\x81\xa4name\xa1\xff"),
         (msgpack_decoder(Named), b""),

@@ -186,7 +186,7 @@ def test_what_others_can_write_is_refused(name: str, bit: int, venv: Path) -> No
 @pytest.mark.root
 def test_a_file_of_another_user_is_refused_with_the_commands_that_work(venv: Path) -> None:
     shutil.chown(venv / "lib/module.py", "nobody")
-    with pytest.raises(Failure, match=r"(?s)user nobody can change .*python3 -m venv .*/opt/l2sync\n"):
+    with pytest.raises(Failure, match=r"(?s)user nobody can change .*python3\.\d+ -m venv .*/opt/l2sync\n"):
         environment(venv).check_permissions()
 
 

@@ -48,9 +48,9 @@ def test_a_module_of_later_headers_gives_way_to_the_twins(source: Path, tmp_path
 
 @pytest.mark.deep
 @pytest.mark.downloads
-@pytest.mark.skipif(shutil.which("micromamba") is None or MINOR >= 13, reason="needs micromamba and Python < 3.13")
+@pytest.mark.skipif(shutil.which("micromamba") is None or MINOR >= 15, reason="needs micromamba and Python < 3.15")
 def test_a_wheel_of_a_later_python_is_refused(source: Path, tmp_path: Path) -> None:
-    packages = ["python=3.13", "pip", "setuptools"]
+    packages = ["python=3.15", "pip", "setuptools"]
     run(tmp_path, "micromamba", "create", "--yes", "--prefix", tmp_path / "later", "-c", "conda-forge", *packages)
     build = ["-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", tmp_path, "."]
     run(source, tmp_path / "later/bin/python", *build, CC="gcc", LDSHARED="gcc -shared")
@@ -60,6 +60,6 @@ def test_a_wheel_of_a_later_python_is_refused(source: Path, tmp_path: Path) -> N
     with zipfile.ZipFile(wheel) as files:
         files.extractall(tmp_path / "forced")
     assert run(tmp_path / "forced", sys.executable, "-c", USE).startswith(
-        "python the C module was built by Python 3.13"
+        "python the C module was built by Python 3.15"
     )
     assert run(tmp_path / "forced", tmp_path / "later/bin/python", "-c", USE) == "compiled None\n"

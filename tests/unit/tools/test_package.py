@@ -41,5 +41,6 @@ def test_a_terminal_shows_the_seconds_of_a_running_step() -> None:
 
 def test_the_package_accepts_exactly_the_pythons_whose_wheels_it_has() -> None:
     (bundled,) = re.findall(r"(?m)^PYTHONS = (.*)", (ROOT / "debian/rules").read_text())
-    first, end = map(int, re.findall(r"python3 \((?:>=|<<) 3\.(\d+)\)", (ROOT / "debian/control").read_text()))
-    assert bundled.split() == [f"3.{minor}" for minor in range(first, end)]
+    (allowed,) = re.findall(r"for version in (.*);", (ROOT / "debian/find-python.sh").read_text())
+    assert bundled.split() == allowed.split()[::-1]
+    assert bundled.split()[0] == (ROOT / ".python-version").read_text().strip()

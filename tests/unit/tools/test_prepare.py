@@ -20,7 +20,7 @@ def checkout(tmp_path: Path) -> Path:
     shutil.copytree(ROOT / "l2sync/native", tmp_path / "l2sync/native", ignore=shutil.ignore_patterns("*.so"))
     for directory in ("tools", ".venv/bin"):
         (tmp_path / directory).mkdir(parents=True)
-    for name in ("setup.py", "setup.cfg", "README.md", "l2sync/__init__.py", "tools/prepare"):
+    for name in ("setup.py", "setup.cfg", "README.md", ".python-version", "l2sync/__init__.py", "tools/prepare"):
         shutil.copy(ROOT / name, tmp_path / name)
     # Without the site's hooks, or an editable install would lend its own module.
     path = os.pathsep.join([str(tmp_path), *(one for one in sys.path if one.endswith("site-packages"))])

@@ -132,7 +132,7 @@ class L2sync(Watcher):
         try:
             with Client(self.socket(number)) as client:
                 answer = json.loads(bytes(client.request(StatusQuery()).data))
-        except (NoAgent, RequestFailed):
+        except NoAgent, RequestFailed:
             return {}
         return answer if isinstance(answer, dict) else {}
 

@@ -91,6 +91,6 @@ class Syncthing(Watcher):
         try:
             with host.entered(), opener.open(request, timeout=5.0) as answer:
                 connections = json.load(answer)["connections"]
-        except (OSError, ValueError, KeyError):
+        except OSError, ValueError, KeyError:
             return False
         return sum(1 for one in connections.values() if one["connected"]) == len(self.hosts) - 1

@@ -222,7 +222,7 @@ class Trees:
         """Tell who changed what, and when."""
         query = LogQuery(given.tree, given.since, given.after or None, fold=given.fold)
         reply = await self._agent.ask(query, ChangesTold)
-        changes = map(shown_change, reply.changes, reply.counts or repeat(msgspec.UNSET))
+        changes = map(shown_change, reply.changes, reply.counts or repeat(msgspec.UNSET), strict=False)
         return Log(tuple(changes), reply.last)
 
     @operation("POST", "/rescan", Role.OPERATE)

@@ -74,7 +74,7 @@ async def test_answers_and_pushes_are_refused_and_end_nothing(bench: BrokerBench
     [
         (b"", 400, "this is no request"),
         (b"[]", 400, "Expected `object`"),
-        (b'{"x":' + b"[" * 100_000, 400, "nested too deeply"),
+        (b'{"x":' + b"[" * 500_000, 400, "nested too deeply"),
         (b'{"msg_type":"MSG_HELO_REQ","saddr":1}', 400, "`daddr`"),
         (b'{"msg_type":"MSG_HELO_REQ","saddr":1,"daddr":4294967296}', 400, "`$.daddr`"),
         (b'{"msg_type":"MSG_HALO_REQ","saddr":1,"daddr":2}', 400, "msg_type: 'MSG_HALO_REQ' is none of MSG_SEND_REQ"),

@@ -53,7 +53,7 @@ def includes(ours: Any, theirs: Any) -> bool:
     if isinstance(theirs, dict):
         return isinstance(ours, dict) and all(name in ours and includes(ours[name], theirs[name]) for name in theirs)
     if isinstance(theirs, list):
-        return isinstance(ours, list) and len(ours) == len(theirs) and all(map(includes, ours, theirs))
+        return isinstance(ours, list) and len(ours) == len(theirs) and all(map(includes, ours, theirs, strict=True))
     if isinstance(theirs, str) and _TIME.fullmatch(theirs):
         return isinstance(ours, str) and bool(_TIME.fullmatch(ours))
     return bool(ours == theirs) and type(ours) is type(theirs)

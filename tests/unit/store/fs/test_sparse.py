@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from l2sync.modtree import CHUNK_RECORD, PIECE, Chunk, TreePath, chunk_hash, is_zeros, zeros_hash
 from l2sync.modtree.chunk_lengths import equal_lengths
+from l2sync.process.memfd import memfd_create
 from l2sync.store.fs.chunker import Cutter
 from l2sync.store.fs.sparse import write_all
 from l2sync.store.scan import rewrite_limit
@@ -87,7 +88,7 @@ def test_a_file_of_more_than_4_gib(pair: Pair, monkeypatch: pytest.MonkeyPatch) 
 @given(st.lists(st.tuples(st.sampled_from([b"\0", b"x", b"\0x"]), st.integers(0, 9000)), max_size=6))
 def test_what_is_written_with_holes_reads_the_same(runs: list[tuple[bytes, int]]) -> None:
     data = b"".join(piece * count for piece, count in runs)
-    fd = os.memfd_create("holes")
+    fd = memfd_create("holes")
     try:
         os.ftruncate(fd, 8192 + len(data))
         write_all(fd, data, 8192)

@@ -75,7 +75,7 @@ def _makes_master(one: Exchange) -> bool:
     try:
         parsed = json.loads(one.request)
         return bool(one.verb == "start" and parsed.get("Self") and parsed["Self"] == parsed.get("Master"))
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         return False
 
 
