@@ -40,8 +40,12 @@ PARTIAL_TREES = Feature(0x1000)
 """A node compares trees with a peer that excludes paths."""
 BACKLOGS = Feature(0x2000)
 """A node sends and reads the ``backlog`` and ``tree_size`` payloads of an updtree."""
+MOVES = Feature(0x4000)
+"""A node derives the entries of a moved directory from those of its tops."""
 
-ALL_FEATURES = Feature(sum(Feature)) | BACKLOGS | PARTIAL_TREES | CALLS | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
+ALL_FEATURES = (
+    Feature(sum(Feature)) | MOVES | BACKLOGS | PARTIAL_TREES | CALLS | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
+)
 """The features of this agent."""
 
 

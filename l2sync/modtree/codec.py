@@ -17,7 +17,7 @@ from l2sync.native.entries_twin import BEFORE_NAME, NO_DOT
 
 from .bounds import excess
 from .chunk_lengths import MOST_CHUNK
-from .entry import CHUNK_RECORD, DELETED_NAME, FILE, TOMBSTONE, Entry, Kind, Observation
+from .entry import CHUNK_RECORD, DELETED_NAME, FILE, MOVED, TOMBSTONE, Entry, Kind, Observation
 from .paths import InvalidPath, TreePath, is_ordinary, tree_path
 from .rights_version import ChangedInPlace
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
@@ -34,6 +34,7 @@ USER_AT, TIME_AT = slice(4, 8), slice(12, 24)
 _DOT = struct.Struct(">QQ")
 _ATTRIBUTES = struct.Struct(">2xHIIqI")
 _AFTER_ATTRIBUTES = struct.Struct(">QQQQHHBBBHI")
+_LENGTHS_AND_COUNTS = struct.Struct(">HHBBBHI")
 _DOT_AT, _PATH_LENGTH, _COUNTS = 40, slice(56, 58), slice(61, CODED_HEAD.size)
 DOT_COUNT_AT = 62
 _IN_PLACE = _DOT.pack(NO_DOT[0], NO_DOT[1] + 1)
@@ -186,6 +187,27 @@ def with_dots(
     ]  # fmt: skip
 
 
+def pack_moved(
+    files: Iterable[bytes],
+    chunk_lists: Iterable[bytes],
+    paths: Iterable[bytes],
+    replica: int,
+    counters: Iterable[int],
+    author: str,
+) -> list[bytes]:
+    """Pack small files at other paths, each with only its new dot as its version. Raises MalformedEntry."""
+    try:
+        by, lengths, dots = author.encode(), _LENGTHS_AND_COUNTS.pack, [_DOT.pack(replica, one) for one in counters]
+        return [
+            b"".join(
+                (file[:_DOT_AT], dot, lengths(len(path), 0, len(by), 0, 1, 0, chunks != b""), path, by, dot, chunks)
+            )
+            for file, chunks, path, dot in zip(files, chunk_lists, paths, dots, strict=True)
+        ]
+    except (struct.error, UnicodeError) as error:
+        raise MalformedEntry(f"an entry that cannot be packed: {error}") from error
+
+
 def is_made_of(packed: bytes, chunks: bytes, scanned: bytes) -> bool:
     """Whether a packed plain entry with this chunk list shows a scanned file at its path."""
     return packed[:_DOT_AT] == scanned[:_DOT_AT] and scanned.endswith(chunks)
@@ -196,21 +218,28 @@ def pack_deletions(
 ) -> list[bytes]:
     """Pack the tombstones of packed small files as `to_entry` makes them, each with only its dot as its version.
 
-    ``wall``: the time of the deletion (s since 1970). Raises MalformedEntry.
+    ``wall``: the time of the deletion (s since 1970), with `MOVED` for a move. Raises MalformedEntry.
     """
     paths, sizes, chunks, _ = inspect_small(files)
-    names = hash_each([b"%d %d 0 0 %b" % (FILE, size, one) for size, one in zip(sizes, chunks, strict=True)])
+    if is_named := not wall & MOVED:
+        digests = hash_each([b"%d %d 0 0 %b" % (FILE, size, one) for size, one in zip(sizes, chunks, strict=True)])
+    names = [BEFORE_NAME + digest[:DELETED_NAME] for digest in digests] if is_named else [b""] * len(files)
     start, rest, dot = bytes((FORMAT, TOMBSTONE)), _AFTER_ATTRIBUTES.pack, _DOT.pack
     try:
         by = author.encode()
         return [
             start + file[len(start) : _ATTRIBUTES.size]
-            + rest(wall, 0, replica, counter, len(path), 0, len(by), 0, 1, 1, 0)
-            + path + by + dot(replica, counter) + BEFORE_NAME + name[:DELETED_NAME]
+            + rest(wall, 0, replica, counter, len(path), 0, len(by), 0, 1, is_named, 0)
+            + path + by + dot(replica, counter) + name
             for file, path, name, counter in zip(files, paths, names, counters, strict=True)
         ]  # fmt: skip
     except (struct.error, UnicodeError) as error:
         raise MalformedEntry(f"an entry that cannot be packed: {error}") from error
+
+
+def is_moved_away(tombstone: bytes) -> bool:
+    """`Entry.moved`, for a packed tombstone."""
+    return bool(int.from_bytes(tombstone[_ATTRIBUTES.size : _ATTRIBUTES.size + 8]) & MOVED)
 
 
 def packed_dot(packed: bytes) -> tuple[int, int]:

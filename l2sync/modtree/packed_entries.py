@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from itertools import chain, compress
-from typing import TypeAlias, cast, overload
+from typing import Any, TypeAlias, cast, overload
 
-from l2sync.native.batch_loops import inspect_entries
+from l2sync.native.batch_loops import inspect_entries, inspect_small
 
 from .codec import KIND_AT, pack_entry, unpack_entry
 from .entry import FILE, TOMBSTONE, Entry, host_of
@@ -41,8 +41,8 @@ def as_packed(item: Item) -> bytes:
 class PackedEntries(PackedSequence[Entry]):
     """A sequence of entries. Iterating over it unpacks them all, so the data path reads its columns instead.
 
-    Invariant: what is packed is a plain file or deletion. The ``exceptions`` are the others, and may be plain, too.
-    ``sizes`` has 0 for all but regular files.
+    Invariant: what is packed is a plain file or deletion, except in a batch that is `of_small`. The ``exceptions`` are
+    the others, and may be plain, too. ``sizes`` has 0 for all but regular files.
     """
 
     __slots__ = ("_deleted", "_unpacked", "chunks", "sizes")
@@ -58,8 +58,18 @@ class PackedEntries(PackedSequence[Entry]):
         """A batch of entries and packed entries. Those that are not plain go through ``unpack``."""
         if isinstance(entries, PackedEntries):
             return entries
-        items = list(entries)
-        paths, sizes, chunks, _ = inspect_entries(items)
+        return cls._of(list(entries), inspect_entries, unpack)
+
+    @classmethod
+    def of_small(cls, entries: Iterable[Item], unpack: Callable[[bytes], Entry] = unpack_sound) -> PackedEntries:
+        """As `of`, but small pointers stay packed, too. That is for the entries of a `Move`, which no rule examines."""
+        return cls._of(list(entries), inspect_small, unpack)
+
+    @classmethod
+    def _of(
+        cls, items: list[Item], inspect: Callable[[list[Item]], Sequence[list[Any]]], unpack: Callable[[bytes], Entry]
+    ) -> PackedEntries:
+        paths, sizes, chunks, _ = inspect(items)
         for at in [at for at, path in enumerate(paths) if path is None]:
             item = items[at]
             entry = items[at] = unpack(item) if isinstance(item, bytes) else item
@@ -133,7 +143,7 @@ class PackedEntries(PackedSequence[Entry]):
 
     def hosts(self) -> list[str]:
         """The `Entry.host` of each entry."""
-        authors = inspect_entries(self.items)[3]
+        authors = inspect_small(self.items)[3]
         hosts = {author: host_of(author) for author in set(authors) if author is not None}
         pairs = zip(self.items, authors, strict=True)
         return [hosts[author] if isinstance(item, bytes) else item.host for item, author in pairs]

@@ -43,6 +43,19 @@ def pack_patch(entry: Entry, path: TreePath, chunks: bytes) -> bytes | None:
     return patch if 2 * len(patch) < len(packed) else None
 
 
+def pack_move(top: Entry, source: TreePath, digest: bytes) -> bytes:
+    """Pack the top of a moved directory, with the `Move.digest`.
+
+    It has the form of a patch without steps, so that an agent which knows no moves takes its batch for missed.
+    """
+    return _HEAD.pack(PATCH, digest, len(source), 0) + source + pack_entry(top)
+
+
+def is_move(patch: bytes) -> bool:
+    """Whether a patch that `base_of` has read is a result of `pack_move`. `apply_patch` then needs no chunks."""
+    return not _HEAD.unpack_from(patch)[3]
+
+
 def is_patch(blob: bytes) -> bool:
     """Whether these bytes are a patched entry."""
     return bool(blob) and blob[0] == PATCH

@@ -11,7 +11,8 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping, 
 from itertools import islice, takewhile
 from typing import TypeAlias, TypeVar
 
-from .entry import MOVED, Entry, Observation
+from .entry import FILE, MOVED, Entry, Observation
+from .packed_entries import PackedEntries, as_entry
 from .packed_observations import PackedObservations
 from .paths import ROOT, TreePath, name, parent
 from .tree import ModTree
@@ -208,6 +209,12 @@ def _last(some: dict[_Key, _Value]) -> _Key:
     key, value = some.popitem()
     some[key] = value
     return key
+
+
+def likenesses(entries: PackedEntries) -> list[int]:
+    """The `likeness` of each entry."""
+    pairs = zip(entries.items, entries.chunks, strict=True)
+    return [hash((FILE, chunks, b"")) if chunks else likeness(as_entry(item)) for item, chunks in pairs]
 
 
 def likeness(one: Observation | Entry) -> int:

@@ -10,11 +10,13 @@ from functools import partial
 from typing import Any, TypeAlias
 
 from l2sync.base.commit_outcome import Outcome
-from l2sync.modtree import ROOT, Chunk, Entry, Target, TreePath
+from l2sync.modtree import ROOT, Chunk, Entry, Kind, Target, TreePath
+from l2sync.modtree.moves import MoveTargets
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 
 from .commit.applier import Applier
 from .commit.confinements import Confinements
+from .commit.directory_move import DirectoryMove
 from .commit.open_files import OpenFiles
 from .commit.outcomes import CommitResult, Refusal, outcomes_of, refusals
 from .fs.fsync import sync_tree
@@ -235,6 +237,32 @@ class Batches:
         self._reusable_staging.committed(beneath, records.entries)
         self._versions.thin(beneath, time.time_ns())
         return result
+
+    def move(self, beneath: Beneath, key: BatchKey, targets: MoveTargets) -> CommitResult:
+        """As `commit`, by one rename. If that isn't possible, nothing is applied, and the batch doesn't end."""
+        entries, move = targets.entries(), DirectoryMove(beneath, self._index, targets, self._guard.note)
+        is_unusual = self._scans.receive or not self._scans.seen.keys().isdisjoint(entries.paths)
+        if (batch := self._of(key, beneath)) is None or is_unusual or self._refused(entries, beneath):
+            return CommitResult()
+        if not (self._index.owners.is_numeric and move.is_possible(self._ignore)):
+            return CommitResult()
+        self._guard.before_commit(beneath)
+        noted = self._index.journal.write(batch.label, entries)  # recovery adopts what the rename has put in place
+        try:
+            if not move.run():
+                return CommitResult()
+            if not move.is_confirmed:
+                self.arrivals.unconfirmed.update(entry.path for entry in entries.exceptions if entry.kind is Kind.DIR)
+            records = SignedEntries(entries, [move.signatures.get(path, b"") for path in entries.paths])
+            self._index.put(records, batch=batch.label, known=move.known, noted=noted)
+        except BaseException:
+            self.interrupted.journals.add(batch.label)
+            raise
+        self.restricted.note(entries)
+        with suppress(Paused):  # the next operation raises it
+            self._guard.changed()
+        self._staged.pop(key).close()
+        return CommitResult(entries)
 
     def _refused(self, entries: PackedEntries, beneath: Beneath) -> dict[TreePath, str]:
         return self._trust.refused(entries, beneath) | acl_refusals(entries, self._index, beneath)

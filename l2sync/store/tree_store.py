@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from l2sync.modtree import Chunk, Entry, Kind, ModTree, Observation, Target, TreePath, ancestors, covers, unpack_entry
+from l2sync.modtree.moves import MoveTargets
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets, is_deletion
 from l2sync.modtree.packed_observations import PackedObservations
 
@@ -576,6 +577,11 @@ class TreeStore:
             result.applied = applied if targets.files else list(applied)
             return result
 
+    def _move(self, key: BatchKey, targets: MoveTargets) -> CommitResult:
+        with self._access.swapping() as swapper:
+            self._flag_closed_files(swapper.beneath)
+            return self._batches.move(swapper.beneath, key, targets)
+
     def closed(self, paths: Iterable[TreePath]) -> list[TreePath]:
         """Those of the paths that no longer wait for a file to be closed. Raises Paused."""
         with self._access.trusted() as beneath:
@@ -636,6 +642,8 @@ def run_commit(
 
     The second result has those directories. ``is_planned``: as in `Applier`.
     """
+    if isinstance(targets, MoveTargets):
+        return store._move(key, targets), ()  # noqa: SLF001
     targets, ignored = without_ignored(rules := store.ignore_rules.in_force(), targets)
     result = store._commit(key, targets, last, True) if is_planned else store.commit(key, targets, last)  # noqa: SLF001
     result.changed += ignored

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Kind, TreePath, ancestors, parent
+from l2sync.modtree.moves import MovedDirectory
 from l2sync.modtree.order import Change, changes_in_order
 from l2sync.modtree.packed_observations import PackedObservations, as_observation
 from l2sync.node import api
@@ -94,6 +95,14 @@ class HeldResults:
             self.changes.pop(path, None)
             self._superseded.pop(path, None)
 
+    def split_moves(self) -> None:
+        """Replace each moved directory by its members. That precedes anything that may concern a part of one."""
+        for change in list(self.changes.values()):
+            if isinstance(change, Change) and isinstance(change.seen, MovedDirectory):
+                for seen in change.seen.members:
+                    rank = 2 if seen.deleted else int(seen.kind is Kind.LINK)
+                    self.changes[seen.path] = Change(seen, change.moment, not seen.deleted, rank)
+
     def take_late(self, oldest: int) -> tuple[set[TreePath], int]:
         """Remove the pointers that were made after the barrier, and after ``oldest``, the time of an unscanned change.
 
@@ -106,6 +115,9 @@ class HeldResults:
         if (cut := min(blocked, default=None)) is None:
             return set(), oldest
         late = {path for path, at in times.items() if at >= cut}
+        if any(isinstance(self.changes[path].seen, MovedDirectory) for path in late):
+            self.split_moves()
+            return self.take_late(oldest)
         # What was in a directory that is opened, replaced or deleted can't follow later.
         others = (path for path, change in self.changes.items() if not _is_directory(change))
         anchors = self._opened.union(path for path in others if path not in late)

@@ -17,10 +17,11 @@ from l2sync.base.time_units import MS, SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import TreePath
+from l2sync.modtree.moves import with_moves_split
 from l2sync.modtree.order import Change
 from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.node.api import Observed
-from l2sync.store import Debouncer, Touched
+from l2sync.store import Debouncer, Naming, Touched
 from l2sync.store.scan.scan_request import ScanReport, ScanRequest
 from l2sync.store.scan.scan_result import Deferral, Delay, rewritten_paths
 
@@ -231,6 +232,8 @@ class Scheduler:
         self.held.discard(stale)
         if self._scan is not None and (report := self._scan.report) is not None:
             seen = PackedObservations.of(report.observations)
+            if (split := with_moves_split(seen)[0]) is not seen and any(path in paths for path in split.paths):
+                seen = split
             stale.update(path for path in seen.paths if path in paths)
             self._scan.report = report._replace(observations=seen.without(stale))
         for path in sorted(stale):  # what a listing has found has results of its own
@@ -375,7 +378,9 @@ class Scheduler:
     def _start(self, scan: _Scan, unlisted: set[TreePath]) -> None:
         self._scan, deferred, logs = scan, self.pending.deferrals(), self.pending.logs
         request = ScanRequest(scan.paths, at_once=scan.at_once, attributes_only=unlisted, deferred=deferred, logs=logs)
-        self._effects.append(replace(request, discarded=frozenset(self.pending.discarded)))
+        events = ((path, record.name_event) for path, record in scan.records.items() if record.name_event is not None)
+        renamed = frozenset(path for path, event in events if event.naming is Naming.RENAMED)
+        self._effects.append(replace(request, discarded=frozenset(self.pending.discarded), renamed=renamed))
         self.pending.discarded.clear()
 
     def _take(self, scan: _Scan, now: int) -> None:
@@ -467,6 +472,7 @@ class Scheduler:
 
     def _drop_held(self, now: int) -> None:
         if self.held:
+            self.held.split_moves()
             self.pending.again(self.held.changes, min(now, self.pending.oldest()))  # so they keep their order
             self.held, self._recheck = HeldResults(), True
 
@@ -481,6 +487,7 @@ class Scheduler:
             if self._blind_since is not None and made is not None and made >= self._blind_since - _TICK:
                 self.pending.report_all(held.barrier)  # what preceded it may be in a directory that the scan had passed
         if (oldest := self.pending.oldest_complete()) <= held.barrier:
+            held.split_moves()
             return
         paths, self.held = list(held.changes), HeldResults()
         late, since = held.take_late(oldest) if oldest < NEVER else (set(), now)

@@ -9,6 +9,7 @@ from itertools import groupby
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Kind, Observation, TreePath, ancestors, finder, looks_new
+from l2sync.modtree.moves import with_moves_split
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.modtree.tree import known_paths
@@ -36,6 +37,15 @@ def _in_order(shared: SharedTree, seen: Sequence[Observation]) -> Sequence[Obser
     closed = {one.path for one in seen if one.deleted and shared.tree.has_children(one.path)}
     last = sorted((one for one in seen if one.path in closed), key=lambda one: one.path, reverse=True)
     return [one for one in seen if one.path not in closed] + last
+
+
+def _with_usual_moves(shared: SharedTree, event: Observed) -> Observed:
+    """A result whose moved directories are split if the deletion guard, or a state of the tree, has to see all."""
+    seen = PackedObservations.of(event.observations)
+    if shared.takes_units and not any(one.deleted for one in seen.exceptions):
+        return event
+    split, renamed = with_moves_split(seen)
+    return replace(event, observations=split, renamed=event.renamed | renamed) if renamed else event
 
 
 def _was_unread(shared: SharedTree, path: TreePath) -> bool:
@@ -99,7 +109,7 @@ class LocalChanges(Component):
         if not isinstance(event, Observed):
             return
         healed = shared.path_failures.cannot_read(event.unreadable, now)
-        held = shared.holds.whole_tree is not None
+        event, held = _with_usual_moves(shared, event), shared.holds.whole_tree is not None
         if event.unwatched and not held and not shared.receives_only:
             event = self._come_back(shared, event, now)
         if not held and (shared.receives_only or shared.local_only.known):

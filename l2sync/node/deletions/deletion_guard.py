@@ -25,9 +25,9 @@ from l2sync.modtree import (
 from l2sync.modtree.codec import packed_attributes
 from l2sync.modtree.entry import lingering, tombstone_mode
 from l2sync.modtree.opened_directory import opens
-from l2sync.modtree.packed_entries import is_deletion
+from l2sync.modtree.packed_entries import PackedEntries, is_deletion
 from l2sync.modtree.packed_observations import PackedObservations
-from l2sync.modtree.renames import Moves, likeness
+from l2sync.modtree.renames import Moves, likeness, likenesses
 from l2sync.modtree.tree import packed_at
 
 from .deletion_window import WINDOW, Change, LossWindow, split
@@ -109,6 +109,11 @@ class DeletionGuard:
         came = PackedObservations.of(lost.fresh).paths
         went = {path: likeness(old) for path, old in lost.vanished.items()}
         self.window.record(Change(now, size, b"\0".join(came), b"\0".join(set(standing).difference(came)), went))
+
+    def moved(self, tree: ModTree, came: list[TreePath], went: PackedEntries, now: int) -> None:
+        """A directory was moved as one unit. The tree still has its old entries."""
+        faces = dict(zip(went.paths, likenesses(went), strict=True))
+        self.window.record(Change(now, size_of(tree), b"\0".join(came), went=faces))
 
     def went(self, tree: ModTree, paths: Collection[TreePath], now: int) -> None:
         """These losses are sent to the other nodes. The tree still has their entries."""

@@ -6,8 +6,21 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain
+from typing import NamedTuple
 
 from l2sync.modtree import Entry, Kind, ModTree, TreePath, ancestors
+from l2sync.modtree.moves import Move
+
+
+class _QueuedMove(NamedTuple):
+    """An unsent move, and the digests that its two subtrees had right after it."""
+
+    move: Move
+    digests: tuple[bytes, bytes]
+
+    @classmethod
+    def of(cls, move: Move, tree: ModTree) -> _QueuedMove:
+        return cls(move, (tree.subtree_digest(move.source), tree.subtree_digest(move.target)))
 
 
 @dataclass(slots=True)
@@ -35,6 +48,8 @@ class PointerQueue:
     """What this node has committed of batches that a peer may have missed unknowingly. The next group sends it."""
     relays_until: int = 0
     """All batches that arrive before this time (ns), or during a replay, are such. A peer may be deferring them."""
+    moves: dict[TreePath, _QueuedMove] = field(default_factory=dict)
+    """The directories that are to be sent as units, by their new paths. Only their tops are queued."""
     _resending: bool = False
     """Whether a pointer was to be sent again since `owes_pointers` last found nothing left."""
 
@@ -61,6 +76,32 @@ class PointerQueue:
     def add(self, path: TreePath, own: bool) -> None:
         """Queue a path behind all that is known now. It leaves the current group, which follows less."""
         self.waiting[path] = self.group.pop(path, False) or self.waiting.get(path, False) or own
+
+    def add_move(self, move: Move, tree: ModTree) -> None:
+        """Queue a move that the tree has just got."""
+        self.moves[move.target] = _QueuedMove.of(move, tree)
+        self.add(move.target, True)
+        self.add(move.source, True)
+
+    def is_intact(self, move: Move, tree: ModTree) -> bool:
+        """Whether the tree still has a queued move's entries, and receivers will have the directories above them."""
+        if not all(path in self.group or path in self.waiting for path in (move.source, move.target)):
+            return False
+        if move.target in self.group and not self.waiting.keys().isdisjoint(ancestors(move.target)):
+            return False
+        return self.moves[move.target].digests == _QueuedMove.of(move, tree).digests
+
+    def split(self, move: Move) -> None:
+        """Queue all entries of a move."""
+        self.moves.pop(move.target, None)
+        if move.target in self.group:
+            self.regroup()
+        for path in move.entries.paths:
+            self.add(path, True)
+
+    def move_at(self, path: TreePath) -> Move | None:
+        """The unsent move whose old or new top this is."""
+        return next((one.move for one in self.moves.values() if path in (one.move.source, one.move.target)), None)
 
     def resend(self, path: TreePath, own: bool) -> None:
         """As `add`, for an entry that a peer lacks although it counts as caught up."""
@@ -132,7 +173,7 @@ class PointerQueue:
 
     def clear(self) -> None:
         """Forget all that is unsent."""
-        self.waiting, self.group, self.blockers = {}, {}, set()
+        self.waiting, self.group, self.blockers, self.moves = {}, {}, set(), {}
 
 
 def _ordered(entries: Iterable[Entry]) -> list[TreePath]:

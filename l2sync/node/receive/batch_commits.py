@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, MutableMapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from l2sync.base.commit_outcome import Outcome
 from l2sync.base.deadlines import earliest
@@ -28,6 +28,7 @@ from .commit_queue import CommitQueue
 from .group_commit import absorb, group_of
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
+from .moved_directory import split_move
 from .next_commit import NextCommit, plan_batch, plan_pending
 from .receive_budget import ReceiveBudget
 from .retries import drop_abandoned, drop_ignored, drop_lost, drop_replayed, note_outcomes, request, request_due
@@ -245,6 +246,11 @@ class BatchCommits:
 
     def _stage_done(self, batch: IncomingBatch, commit: NextCommit, event: Committed, now: int) -> None:
         """Begin the next stage of a commit, or end it after the last one."""
+        if commit.stages.move is not None and not event.applied:
+            split_move(self.ctx, batch.shared, commit.records)
+            self.ctx.emit(Discard(event.tree, event.key))
+            self._end(batch, replace(commit, records=[]), now)
+            return
         commit.stages.done(event)
         if commit.stages.waiting:
             self._commit_stage(batch, commit)

@@ -12,6 +12,7 @@ from functools import cache
 
 from l2sync.base.commit_outcome import Outcome
 from l2sync.modtree import Kind, Target, TreePath, ancestors, directories_above
+from l2sync.modtree.moves import MoveTargets
 from l2sync.modtree.opened_directory import opens, relies_on, shows, takes_away
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries, PackedTargets
@@ -43,6 +44,8 @@ class CommitStages:
     files: PackedEntries = NO_ENTRIES
     expected: Sequence[bytes | None] = ()
     """Both as in `MergePlan`. There are some only if there is one stage."""
+    move: MoveTargets | None = None
+    """If set, it is the only stage. The disk commits all of it or nothing."""
 
     @classmethod
     def of(cls, plan: MergePlan) -> CommitStages:
@@ -90,7 +93,7 @@ class CommitStages:
                 self.lacking[path] = Outcome.SKIPPED
             else:
                 doing.append(target)
-        self.doing = PackedTargets(doing, self.files, self.expected)
+        self.doing = self.move or PackedTargets(doing, self.files, self.expected)
         return self.doing
 
     def done(self, event: Committed) -> None:

@@ -21,6 +21,7 @@ from l2sync.modtree import (
     unpack_entry,
 )
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
+from l2sync.modtree.patches import is_move
 from l2sync.native import Buffer
 from l2sync.node.api import BatchKey
 from l2sync.node.tree.pending_set import Wait
@@ -97,6 +98,8 @@ class IncomingBatch:
     """A peer came online, or was catching up, while the batch was under way. It may not get the batch."""
     baseless: list[TreePath] = field(default_factory=list)
     """Paths whose entries were sent as patches of entries that this node lacks. The list can't be read then."""
+    move_digest: bytes | None = None
+    """If it is a moved directory, and has only the tops of that: the `Move.digest`."""
     chunks: tuple[Chunk, ...] = ()
     progress_at: int = 0
     """When (ns) something of the batch last arrived, or the disk was seen to stage it."""
@@ -163,12 +166,15 @@ class IncomingBatch:
     def _unpack(self, blob: bytes) -> Entry:
         if is_patch(blob):
             path, digest = base_of(blob)
-            base = self.shared.ignored.compared.get(path)
-            if base is None or digest_of(base.chunks) != digest:
+            if is_move(blob):
+                self.move_digest, chunks = digest, b""
+            elif (base := self.shared.ignored.compared.get(path)) is not None and digest_of(base.chunks) == digest:
+                chunks = base.chunks
+            else:
                 self.baseless.append(path)
                 return _UNKNOWN
             self.entry_bytes -= len(blob)
-            blob = apply_patch(blob, base.chunks)
+            blob = apply_patch(blob, chunks)
             self.entry_bytes += len(blob)
         entry, end = unpack_entry(blob)
         if end != len(blob):

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from l2sync.base.commit_outcome import Outcome
 from l2sync.frames.ping_extensions import CLOSED_ANCESTORS
 from l2sync.modtree import Entry
+from l2sync.modtree.moves import MoveTargets
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.modtree.packed_merge import Comparison, compare_with
 from l2sync.node.base.context import Context
@@ -25,6 +26,7 @@ from .entry_filter import adopt_standing
 from .followed_renames import keep_old_names, with_followed_renames
 from .incoming_batch import IncomingBatch
 from .local_facts import gather_facts, needs_all_entries
+from .moved_directory import planned_move, split_move
 from .partial_peers import blind_replacements
 from .planner import PackedRecord, Plan, plan_commit
 from .retries import candidates_of, failure, make_wait, note_outcomes
@@ -48,7 +50,7 @@ class NextCommit:
     @property
     def has_targets(self) -> bool:
         """Whether the disk has anything to do."""
-        return any(self.stages.waiting) or bool(self.stages.files)
+        return any(self.stages.waiting) or bool(self.stages.files or self.stages.move)
 
 
 def plan_pending(ctx: Context, shared: SharedTree, checks: OpeningChecks) -> NextCommit | None:
@@ -81,6 +83,12 @@ def plan_batch(ctx: Context, batch: IncomingBatch, checks: OpeningChecks) -> Nex
     )
     packed = PackedRecord(news.packed(), source)
     plan = _plan(ctx, shared, checks, staged, unstaged, packed)
+    if batch.move_digest is not None:
+        is_usual = not (packed.entries or unstaged or needs_all_entries(ctx, shared, checks, source.session))
+        if (move := planned_move(shared, plan, staged, batch.move_digest) if is_usual else None) is not None:
+            return NextCommit(CommitStages([[]], {}, move=MoveTargets(move)), staged, received=staged)
+        split_move(ctx, shared, staged + unstaged)
+        return NextCommit(CommitStages([], {}), [], received=staged + unstaged)
     if packed.entries and not plan.admits(packed):
         staged += [shared.pending.add(entry, source, is_staged=True) for entry in packed.entries]
         plan = _plan(ctx, shared, checks, staged, unstaged, packed := PackedRecord(NO_ENTRIES, source))

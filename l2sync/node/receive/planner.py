@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import NamedTuple, TypeAlias
 
-from l2sync.modtree import ROOT, Entry, Kind, ModTree, TreePath, ancestors, link_targets, name, parent
+from l2sync.modtree import ROOT, Entry, Kind, ModTree, TreePath, ancestors, covers, link_targets, name, parent
+from l2sync.modtree.moves import Move
 from l2sync.modtree.opened_directory import as_directory, exposes, opens, relies_on, shows
 from l2sync.modtree.order import must_follow
 from l2sync.modtree.packed_entries import PackedEntries
@@ -93,6 +94,16 @@ class Plan:
             return False
         pointers = ((record.entry, wait) for record, wait in self.waiting() if record.entry.is_pointer)
         return not any(wait.is_brief or pointer.kind is Kind.LINK for pointer, wait in pointers)
+
+    def admits_move(self, move: Move) -> bool:
+        """Whether no rule can concern a member of a move whose tops are ready."""
+        tops, has_links = (move.source, move.target), any(one.kind is Kind.LINK for one in move.entries.exceptions)
+        return not any(
+            any(covers(top, record.path) for top in tops)
+            or record.entry.kind is Kind.LINK
+            or (has_links and not self.stands(record.path))
+            for record, _ in self.waiting()
+        )
 
 
 _Findings: TypeAlias = Iterator[tuple[Record, Wait]]

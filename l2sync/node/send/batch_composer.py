@@ -17,8 +17,10 @@ from l2sync.modtree import (
     is_patch,
     pack_entry,
 )
+from l2sync.modtree.moves import Move
 from l2sync.modtree.order import is_ordered, paths_in_order
 from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.patches import pack_move
 from l2sync.node.api import ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
@@ -29,6 +31,7 @@ from l2sync.node.tree.unsent_changes import MAX_URGENT
 from .batch_locks import lock_paths
 from .batch_pacing import BatchPacing
 from .batch_packing import pack_sendable
+from .moved_directories import split_unusual_moves
 from .ordinary_order import choose
 from .outgoing_batch import Lane, OutgoingBatch
 from .pointer_batches import choose_pointers
@@ -53,6 +56,8 @@ class NextBatch:
     """Whether all entries are new changes made here."""
     lane: Lane
     precedes_pointers: bool
+    move: Move | None = None
+    """If it is a moved directory: that. ``entries`` has its tops."""
 
 
 _BehindLocks: TypeAlias = dict[tuple[int, int], dict[TreePath, bool]]
@@ -80,12 +85,16 @@ class BatchComposer:
     def compose(self, shared: SharedTree, now: int) -> NextBatch | None:
         """Take the next batch out of ``shared.unsent``; None if none is due."""
         self._name_changes(shared)
+        split_unusual_moves(self.ctx, shared)
         chosen: Sequence[Entry]
         while (lane := self._next_lane(shared, now)) is not None:
             if lane is Lane.POINTERS:
                 settings = self.ctx.settings
                 lock_over = partial(_lock_over, self.ctx.cluster.lock_manager.users(shared.name_tag))
-                chosen, fresh = choose_pointers(shared, settings.batch_entries, settings.batch_bytes, lock_over)
+                found = choose_pointers(shared, settings.batch_entries, settings.batch_bytes, lock_over)
+                if isinstance(found, Move):
+                    return _batch_of_move(shared, found)
+                chosen, fresh = found
                 over = next((lock_over(entry) for entry in chosen if entry.kind is not Kind.DIR), None)
             else:
                 chosen, fresh = self._choose_express(shared) if lane is Lane.EXPRESS else self._choose_ordinary(shared)
@@ -394,6 +403,17 @@ class BatchComposer:
             return True  # without the whole entry, that peer could not number the chunks of the batch's other files
         flying = (batch for batch in self._batches.values() if batch.shared is shared and batch.lacking())
         return any(path in batch.entries.paths for batch in flying)
+
+
+def _batch_of_move(shared: SharedTree, move: Move) -> NextBatch:
+    pointers, tops = shared.unsent.pointers, PackedEntries.of([move.entries[0], move.entries[-1]])
+    del pointers.moves[move.target]
+    for path in tops.paths:
+        pointers.discard(path)
+    pointers.sent(tops)
+    packed = [pack_move(tops[0], move.source, move.digest), pack_entry(tops[1])]
+    packed += [encoded for _, encoded in pack_sendable(closed_ancestors(shared, tops))[0]]
+    return NextBatch(tops, packed, sorted(tops.paths), True, Lane.POINTERS, False, move)
 
 
 def _without_unwanted(ctx: Context, shared: SharedTree, entries: PackedEntries) -> PackedEntries:

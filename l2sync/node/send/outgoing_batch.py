@@ -10,6 +10,7 @@ from math import inf
 from l2sync.base.transitions import Transitions
 from l2sync.frames import Stage
 from l2sync.modtree import TreePath
+from l2sync.modtree.moves import Move
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import BatchKey, ChunkRead
 from l2sync.node.tree.shared_tree import SharedTree
@@ -118,6 +119,8 @@ class OutgoingBatch:
     """The receivers on other segments."""
     current_pass: Pass = Pass.ONLY
     lane: Lane = Lane.ORDINARY
+    move: Move | None = None
+    """If it is a moved directory: that. ``entries`` has its tops."""
     tiny: bool = False
     """Whether it has so little content that it may be sent while the window is closed."""
     is_bulk: bool = field(default=False, init=False)
@@ -152,6 +155,11 @@ class OutgoingBatch:
     @property
     def number(self) -> int:
         return self.key[1]
+
+    @property
+    def all_entries(self) -> PackedEntries:
+        """Its entries, with those that receivers derive."""
+        return self.entries if self.move is None else self.move.entries
 
     @property
     def locked(self) -> bool:

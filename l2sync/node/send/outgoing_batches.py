@@ -130,7 +130,7 @@ class OutgoingBatches(Component):
         for batch in [batch for batch in self.batches.values() if batch.was_reissued]:
             batch.shared.peers_in_sync.difference_update(batch.lacking())
             self._withdraw(batch, now)
-            batch.shared.offer(batch.entries.paths, now)
+            batch.shared.offer(batch.all_entries.paths, now)
 
     def _start(self, shared: SharedTree, new: NextBatch, audience: dict[int, Progress], now: int) -> None:
         """Request the lock of a new batch, and send its entries, and its content if that is small."""
@@ -146,6 +146,7 @@ class OutgoingBatches(Component):
         key = (self.ctx.cluster.session, number)
         batch = OutgoingBatch(key, shared, new.entries, table, batch_sender, audience, now, reminded_at=now)
         batch.lane, batch.precedes_pointers, self.last_number = new.lane, new.precedes_pointers, number
+        batch.move = new.move
         batch.last_write = shared.write_counter.begin_batch()
         batch.provisional = shared.write_counter.final < shared.counter
         batch.far.update(peer.id for peer in self.ctx.online() if peer.far and peer.id in audience)
@@ -209,7 +210,7 @@ class OutgoingBatches(Component):
         if message.failed:
             batch.shared.peers_in_sync.discard(peer)
         elif message.stage is Stage.COMMITTED and (log := batch.shared.replication_log) is not None:
-            entries = (entry for entry in batch.entries if entry.path not in batch.withdrawn)
+            entries = (entry for entry in batch.all_entries if entry.path not in batch.withdrawn)
             log.committed(self.ctx.cluster.peers[peer].session, entries)
         for path, reason in message.failed:
             if not is_fault(reason) or reason == known.get(TreePath(path)):

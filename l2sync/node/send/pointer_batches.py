@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, directories_above
+from l2sync.modtree.moves import Move
 from l2sync.modtree.order import MAX_RENAMED, before_renamed_directory
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -15,16 +16,21 @@ _LockOver = Callable[[Entry], object]
 
 def choose_pointers(
     shared: SharedTree, max_entries: int, max_bytes: int, lock_over: _LockOver
-) -> tuple[list[Entry], bool]:
+) -> tuple[list[Entry], bool] | Move:
     """Take the next batch from the front of the current group. The second value: are all of them new changes made here?
 
     ``lock_over`` returns the user's lock on an entry, or None. All entries of a batch have the same.
+    A move is a batch of its own. If it is next, it is returned, and left in the queue.
     """
     group = shared.unsent.pointers.group
     taken, skipped, locks = dict[TreePath, Entry](), list[TreePath](), list[object]()
     size = lists = 0
     renames = False
     for path, entry in _with_prerequisites(shared, lock_over):
+        if shared.unsent.pointers.moves and (move := shared.unsent.pointers.move_at(path)) is not None:
+            if not taken:
+                return move
+            break
         if entry is None or shared.path_failures.withholds(entry):
             skipped.append(path)
             continue

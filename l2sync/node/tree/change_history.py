@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterator, Sequence
+from itertools import compress
 from typing import Any, NamedTuple, TypeAlias
 
-from l2sync.modtree import Entry, Kind, TreePath, only_time
+from l2sync.modtree import Entry, TreePath, only_time
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
+from l2sync.native.batch_loops import inspect_small
 
 Pairs: TypeAlias = Sequence[tuple[Entry, Entry | None]]
 """New entries, each with the entry that its path had before."""
@@ -71,15 +73,17 @@ def changes(pairs: Pairs) -> list[Change]:
     return found
 
 
-def _moves(pairs: Pairs) -> dict[TreePath, TreePath]:
+def _moves(pairs: PackedPairs) -> dict[TreePath, TreePath]:
     """The source of each moved file."""
-    gone = {old.chunks: old.path for entry, old in pairs if old is not None and entry.deleted and _is_full(old)}
-    moved = dict[TreePath, TreePath]()
-    for entry, old in pairs if gone else ():
-        if _is_full(entry) and (old is None or old.deleted) and entry.chunks in gone:
-            moved[entry.path] = gone.pop(entry.chunks)
-    return moved
-
-
-def _is_full(entry: Entry | None) -> bool:
-    return entry is not None and not entry.deleted and entry.kind is Kind.FILE and entry.size > 0
+    entries, small = pairs.entries, inspect_small(pairs.before)
+    former = [
+        chunks if path is not None else old and as_entry(old).chunks
+        for path, chunks, old in zip(small[0], small[2], pairs.before, strict=True)
+    ]
+    gone = {
+        chunks: path for path, chunks in compress(zip(entries.paths, former, strict=True), entries.deleted) if chunks
+    }
+    rows = zip(entries.paths, entries.chunks, pairs.before, strict=True) if gone else ()
+    return {
+        path: gone.pop(chunks) for path, chunks, old in rows if chunks in gone and (old is None or is_deletion(old))
+    }

@@ -30,6 +30,7 @@ from l2sync.modtree import (
 from l2sync.modtree.attribute_clock import with_attribute_clock
 from l2sync.modtree.codec import RIGHTS_AT, TIME_AT, has_in_place_mark, pack_deletions, pack_scanned, with_dots
 from l2sync.modtree.entry import host_of
+from l2sync.modtree.moves import Move, MovedDirectory, Subtree, with_moves_split
 from l2sync.modtree.order import follows_pointer
 from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries, is_deletion
 from l2sync.modtree.packed_merge import SAME_STATE, Comparison, with_joined_versions
@@ -218,6 +219,14 @@ class SharedTree:
         """Whether the tree's index was lost, and its stale rejoin has not ended once."""
         return self.stale_rejoin is not None and self.stale_rejoin.lost and self.stale_rejoin.scope is None
 
+    @property
+    def takes_units(self) -> bool:
+        """Whether no state of the tree has to see each entry of a moved directory or a new subtree."""
+        is_holding = self.holds.whole_tree is not None or self.holds.deletions is not None
+        is_one_way = self.setup.direction in ("send", "receive") or bool(self.setup.exclude)
+        is_new = self.first or self.first_merge is not None or self.stale_rejoin is not None or bool(self.unread)
+        return not (is_holding or is_one_way or is_new or self.local_only.known or self.local_only.overtaken)
+
     def may_send(self, path: TreePath) -> bool:
         """Whether a new version of the path is sent at once. Else a comparison tells whether it may be."""
         return not (self.withholds(path) or (self.stale_rejoin is not None and self.stale_rejoin.covers(path)))
@@ -292,7 +301,7 @@ class SharedTree:
         self, observations: Iterable[Observation], author: str, now: int, wall: int | None = None
     ) -> PackedEntries:
         """Make new versions of what a scan found. Returns the new entries. ``wall``: seconds since 1970."""
-        items, before = list[Item](), list[Item | None]()
+        made, items, before = NO_ENTRIES, list[Item](), list[Item | None]()
         scanned = PackedObservations.of(observations)
         moved, known = moved_content(self.tree, scanned.exceptions), packed_at(self.tree, scanned.paths)
         self.write_counter.end_scan()
@@ -306,12 +315,17 @@ class SharedTree:
                 before += known[start:end]
                 continue
             for seen in run:
-                old = self.tree.get(seen.path)
-                if (entry := self._write(seen, old, author, moved, wall)) is not None:
-                    items.append(entry)
-                    before.append(old)
+                if isinstance(seen, MovedDirectory) and (move := self._move(seen, author, now, wall)) is not None:
+                    made, items = made + items + move.entries, []
+                    before += move.before
+                    continue
+                for one in self._members(seen) if isinstance(seen, MovedDirectory) else (seen,):
+                    old = self.tree.get(one.path)
+                    if (entry := self._write(one, old, author, moved, wall)) is not None:
+                        items.append(entry)
+                        before.append(old)
         self.write_counter.end_scan()
-        made = PackedEntries.of(items)
+        made += items
         pairs = PackedPairs(made, before)
         if made:
             if self.replication_log is not None:
@@ -320,7 +334,7 @@ class SharedTree:
                 self.peers_in_sync.clear()
             self.changed_at = now
             if len(made) <= _FEW and self.scanned:
-                small = (new.path for new, old in pairs if self._is_small(new, old))
+                small = (new.path for new, old in pairs if not new.is_pointer and self._is_small(new, old))
                 self.unsent.hurry([path for path in small if self.may_send(path)])
             if self.on_change is not None and not self.first:
                 # The first scan of an unknown tree finds old files. Nobody has changed them, so they are not logged.
@@ -379,6 +393,30 @@ class SharedTree:
             paths = list(filter(self.may_send, paths))
         self.unsent.add_all_own(paths)
         return packed
+
+    def _move(self, seen: MovedDirectory, author: str, now: int, wall: int | None) -> Move | None:
+        """Make and queue the versions of a moved directory in bulk. None if they have to be made one by one."""
+        subtree = Subtree(self.tree, seen.source, seen.path) if self.takes_units else None
+        if subtree is None or subtree.new_paths != seen.members.paths[: len(seen.members) // 2]:
+            return None
+        for entry in (*subtree.entries.exceptions, *(one for one in subtree.replaced if isinstance(one, Entry))):
+            self.write_counter.pass_version(entry.version)
+        paths = seen.members.paths[: len(subtree.entries)] + subtree.entries.paths[::-1]
+        counters = self.write_counter.next_counters(paths, pointers=True)
+        move = subtree.move(self.replica, counters[0], author, wall or 0)
+        self.deletion_guard.moved(self.tree, subtree.new_paths, subtree.entries, now)
+        put_packed(self.tree, move.entries.as_bytes())
+        self.delta_bases.note_all(subtree.entries.packed().paths, list(subtree.entries.packed().chunks))
+        for entry in subtree.entries.exceptions:
+            self.delta_bases.note(entry)
+        self.unsent.add_move(move, self.tree)
+        return move
+
+    def _members(self, seen: MovedDirectory) -> list[Observation]:
+        """What a moved directory stands for, with the marks that the scheduler and the deletion guard would give."""
+        members, renamed = with_moves_split([seen])
+        self.renamed |= renamed
+        return [msgspec.structs.replace(one, size=MOVED) if one.deleted else one for one in members]
 
     def _write(
         self, seen: Observation, old: Entry | None, author: str, moved: Set[bytes], wall: int | None

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from functools import cache
+from itertools import chain
 
 from l2sync.modtree import ROOT, ModTree, TreePath, paths_after, steps
 from l2sync.modtree.codec import packed_version
+from l2sync.modtree.moves import Move
 from l2sync.modtree.replicas import lineage
 from l2sync.modtree.tree import entries_at
 from l2sync.node.order.pointer_queue import PointerQueue
@@ -105,6 +107,15 @@ class UnsentChanges:
                 self.add_own(path)
         else:
             self.named.update(dict.fromkeys(paths, True))
+
+    def add_move(self, move: Move, tree: ModTree) -> None:
+        """A directory was moved here. It stays one unit unless receivers lack a version of one of its paths."""
+        paths = set(move.entries.paths)
+        if not (self.walk or any(map(paths.__contains__, chain(self.named, self.pointers)))):
+            self.pointers.add_move(move, tree)
+            return
+        for path in move.entries.paths:
+            self.add_own(path, pointer=True)
 
     def hurry(self, paths: list[TreePath]) -> None:
         """Let these small changes, which `add_own` has got, overtake all others."""

@@ -228,6 +228,11 @@ class Index(Database):
         found = self._db.execute("SELECT path FROM entry WHERE kind<>0 AND path>? AND path<?", _span(under))
         return [TreePath(path) for (path,) in found]
 
+    def subtree(self, directory: TreePath) -> dict[TreePath, Row]:
+        """The rows at and below a directory that is not the root, tombstones included, by path."""
+        query = "SELECT path, id, kind, packed, signature FROM entry WHERE path>? AND path<? ORDER BY path"
+        return self.rows([directory]) | self._by_path(self._db.execute(query, _span(directory)))
+
     def with_alive_below(self, paths: Iterable[TreePath]) -> set[TreePath]:
         """Those of the paths below which any path exists. None of them may be the root."""
         below = "path>CAST(key||'/' AS BLOB) AND path<CAST(key||'0' AS BLOB)"

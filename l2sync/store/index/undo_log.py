@@ -19,7 +19,7 @@ import msgspec
 import zstandard
 
 from l2sync.modtree import Kind, TreePath
-from l2sync.modtree.codec import KIND_AT
+from l2sync.modtree.codec import KIND_AT, is_moved_away
 from l2sync.modtree.packed_merge import Comparison
 
 from .database import Database
@@ -91,7 +91,8 @@ class Record(msgspec.Struct, array_like=True):
     def add_packed(self, files: Comparison) -> None:
         self.paths += files.entries.paths
         self.before += [image or ABSENT for image in files.before]
-        self.after += bytes(files.entries.deleted)
+        pairs = zip(files.entries.as_bytes(), files.entries.deleted, strict=True)
+        self.after += bytes([is_deleted and After.DELETED + is_moved_away(item) for item, is_deleted in pairs])
         self.hosts += files.entries.hosts()
 
     def select(self, mask: list[bool]) -> Record:

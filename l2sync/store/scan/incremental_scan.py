@@ -7,7 +7,7 @@ if nothing is missing (decision 43).
 from __future__ import annotations
 
 import os
-from collections.abc import Container, Generator, Iterable, Iterator, Set
+from collections.abc import Container, Generator, Iterable, Iterator, Sequence, Set
 
 from l2sync.modtree import ROOT, TreePath, ancestors
 from l2sync.store.fs.open_directories import Directories
@@ -17,6 +17,7 @@ from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 
 from .link_spool import links_last
+from .moved_directories import FoundMove
 from .scan_options import ScanOptions
 from .scan_result import ScanResult, packed_files
 from .scanner import Scanner
@@ -37,15 +38,17 @@ class IncrementalScan:
         options: ScanOptions,
         paths: Iterable[TreePath] | None,
         known_inside: Container[TreePath] = (),
+        moves: Sequence[FoundMove] = (),
     ) -> None:
         """``paths``: new directories among them are scanned in portions; None: a tree of which the index knows nothing.
 
-        ``known_inside``: directories whose attributes are compared, but not their content.
+        ``known_inside``: directories whose attributes are compared, but not their content. ``moves``: moved
+        directories, of which ``paths`` has nothing.
         """
         self._index, self._ignore, self._options = index, ignore, options
         self._beneath = beneath
         self._paths = None if paths is None else frozenset(paths)
-        self._known_inside = known_inside
+        self._known_inside, self._moves = known_inside, moves
         self._portions: _Portions | None = None
 
     def portion(self, beneath: Beneath) -> tuple[ScanResult, bool]:
@@ -63,7 +66,7 @@ class IncrementalScan:
             return _First(beneath, self._index, self._ignore, self._options).run()
         some = _Some(beneath, self._index, self._ignore, self._options, self._known_inside)
         self._known_inside = ()
-        return some.run(self._paths)
+        return some.run(self._paths, self._moves)
 
 
 class _Portioned(Scanner):
@@ -105,11 +108,13 @@ class _Some(_Portioned):
     _later: dict[TreePath, Owned]
     """New directories. They are scanned after everything else."""
 
-    def run(self, paths: Set[TreePath]) -> _Portions:
+    def run(self, paths: Set[TreePath], moves: Sequence[FoundMove]) -> _Portions:
         self._later = {}
+        self._skip_moves(moves)
         with Directories(self._beneath, fixed=True) as directories:
             paths = self._scan_paths(paths, directories)
-        self._in_portions = not (self._conclusions.gone or self._kind_changed)
+            self._report_moves(moves, directories)
+        self._in_portions = not (self._conclusions.gone or self._kind_changed or moves)
         for top, seen in self._later.items():
             yield from self._walk_in_portions(top, seen)
         self._in_portions = False

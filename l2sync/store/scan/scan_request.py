@@ -32,6 +32,8 @@ class ScanRequest:
     """The entries of the batches that a peer has yet to commit."""
     discarded: Set[TreePath] = frozenset()
     """Paths whose last result the node did not get. It may have one that the index lacks, so any state is reported."""
+    renamed: Set[TreePath] = frozenset()
+    """The paths that have got their names by a rename. A directory among them may be a `MovedDirectory`."""
 
 
 class ScanReport(NamedTuple):

@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 import errno
 import time
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import chain
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import Entry, Kind, Observation, TreePath, VersionVector, ancestors, link_targets, name
+from l2sync.modtree import Entry, Kind, Observation, TreePath, VersionVector, ancestors, link_targets, name, parent
 from l2sync.modtree.codec import is_made_of, packed_attributes
 from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
@@ -39,6 +39,7 @@ from .file_identities import FileIdentities
 from .incremental_scan import IncrementalScan
 from .inode_spaces import recheck_old_links
 from .mapped_writes import content_check
+from .moved_directories import FoundMove, find_moves
 from .old_names import OldNames
 from .open_files import OpenFiles, logs_after
 from .renamed_directories import RenamedDirectories
@@ -174,9 +175,22 @@ class ScanSession:
         same = unchanged(beneath, self._index, (paths & request.attributes_only) - self.seen.keys())
         above = parents(same) - paths
         wanted, unlisted = above | paths - same, above | paths & request.attributes_only
-        look = IncrementalScan(beneath, self._index, self._ignore, self._options(request, settle_ns), wanted, unlisted)
+        if moves := self._moves(beneath, request, paths):
+            above = {parent(path) for move in moves for path in (move.seen.source, move.seen.path)} - wanted
+            wanted = above | {path for path in wanted if not any(move.covers(path) for move in moves)}
+            unlisted |= above
+        options = self._options(request, settle_ns)
+        look = IncrementalScan(beneath, self._index, self._ignore, options, wanted, unlisted, moves)
         found, more = look.portion(beneath) if wanted else (ScanResult(), False)
-        return self._completed(beneath, request, paths, found, look if more else None)
+        return self._completed(beneath, request, paths, found, look if more else None, moves)
+
+    def _moves(self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath]) -> list[FoundMove]:
+        """The directories that are reported as one unit each."""
+        if not request.renamed or self.receive or self._ignore.exclude or not self._index.owners.is_numeric:
+            return []
+        if not beneath.plain or beneath.has_fuse or beneath.long_tick or beneath.has_unscanned_copy:
+            return []
+        return list(find_moves(beneath, self._index, self._ignore, paths, request.renamed, self.seen))
 
     def _completed(
         self,
@@ -185,6 +199,7 @@ class ScanSession:
         paths: Set[TreePath],
         found: ScanResult,
         rest: IncrementalScan | None,
+        moves: Sequence[FoundMove] = (),
     ) -> ScanReport:
         """Record a scan of some paths, or repeat it with more paths if its result can't stand alone."""
         if found.too_little:
@@ -194,7 +209,12 @@ class ScanSession:
         self._report_gone(paths, found, beneath)
         self._note_errors(paths, found)
         self._look = rest or self._look
-        return self._recorded(beneath, request, paths, found, more=rest is not None)
+        report = self._recorded(beneath, request, paths, found, more=rest is not None)
+        for seen, signatures in moves:
+            found.moved.add(seen.path)
+            signed = zip(signatures, seen.members.items, strict=True)
+            self.seen.packed.update(zip(seen.members.paths, signed, strict=True))
+        return report
 
     def _next_part(self, beneath: Beneath, request: ScanRequest, look: IncrementalScan) -> ScanReport:
         self._look = None  # a scan that fails isn't continued

@@ -33,6 +33,7 @@ from .changed_paths import ChangedPaths
 from .conclusions import Conclusions
 from .listing import Listing, Names
 from .missing_set import MissingSet
+from .moved_directories import FoundMove
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
 from .small_file_reader import SmallFileReader
@@ -101,6 +102,8 @@ class Scanner:
         """Whether the index has nothing below the directory that is being listed."""
         self._searched: set[TreePath] = set()
         """Opened directories, and directories in them, whose content was scanned completely."""
+        self._moved: set[TreePath] = set()
+        """The new paths of the directories that are reported as moved."""
 
     def whole(self) -> ScanResult:
         """Scan the whole tree."""
@@ -158,6 +161,23 @@ class Scanner:
                 self._look_into(path, path in self._known, self._directories[path])
         self._search_opened()
         return wanted
+
+    def _skip_moves(self, moves: Iterable[FoundMove]) -> None:
+        """Leave out the old and new paths of moved directories. Call it before the scan, and `_report_moves` after."""
+        for move in moves:
+            self._moved.add(move.seen.path)
+            self._visited.update((move.seen.path, move.seen.source))
+
+    def _report_moves(self, moves: Iterable[FoundMove], directories: Directories) -> None:
+        """Report moved directories. If anything above one is unusual, the whole tree has to be scanned instead."""
+        for seen, signatures in moves:
+            self._conclusions.conclude_new({seen.path: (signatures[0], seen)})
+            try:
+                self._reach(parent(seen.path), directories)
+            except OSError:
+                self._conclusions.found.too_little = True
+            is_gone = not self._conclusions.gone.isdisjoint((seen.source, *ancestors(seen.source)))
+            self._conclusions.found.too_little |= bool(self._conclusions.opened) or is_gone
 
     def _orphans(self, paths: set[TreePath]) -> list[TreePath]:
         """The living paths below those that the index lacks, as after a commit whose new directory a user has changed.
@@ -443,6 +463,8 @@ class Scanner:
 
         Then what is in it can't be either: other hosts would have no place for it, or one that is open to others.
         """
+        if directory in self._moved:
+            return True
         if directory in self._conclusions.found.unsettled or directory in self._conclusions.closed_unreadable:
             return True
         return directory in self._conclusions.found.unreadable and directory not in self._known and directory != ROOT
