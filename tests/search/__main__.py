@@ -19,7 +19,17 @@ import msgspec
 
 from . import ignoring_hosts, rights_judges  # noqa: F401 (the summary lists all subclasses of Judge)
 from .exemptions import Exemption
-from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate, with_old_agents
+from .generator import (
+    OPERATIONS,
+    make,
+    make_ignoring,
+    make_partial,
+    make_udp,
+    make_undo,
+    make_units,
+    mutate,
+    with_old_agents,
+)
 from .judges import Judge
 from .loader import MEASURED
 from .plants import PLANTS
@@ -50,6 +60,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     add("--partial", action="store_true", help="let some hosts of all new scenarios exclude paths")
     add("--ignore", action="store_true", help="give all new scenarios ignore rules, instead of one in nine")
     add("--undo", action="store_true", help="add point-in-time restores to all new scenarios")
+    add("--units", action="store_true", help="add a command over a whole directory to all new scenarios")
     old = [release.value for release in COMMITS]
     add("--old", choices=old, metavar="RELEASE", help=f"give all new scenarios agents of {' or '.join(old)}")
     add("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
@@ -165,6 +176,8 @@ class Search:
         arguments = self._arguments
         if arguments.undo:
             scenario = make_undo(seed)
+        elif arguments.units:
+            scenario = make_units(seed)
         elif arguments.partial:
             scenario = make_partial(seed)
         elif arguments.ignore:

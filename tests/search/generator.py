@@ -216,6 +216,34 @@ def make_undo(seed: int) -> Scenario:
     return replace(scenario, released=(), operations=tuple(operations))
 
 
+def make_units(seed: int) -> Scenario:
+    """A scenario with one command over a whole directory, which mostly meets a crash or another change."""
+    scenario, rng = _over_ethernet(seed), Random(f"units {seed}")
+    host, other = rng.sample(range(scenario.hosts), 2)
+    op = Operation("", host, "d", ms=rng.choice((0, 0, 0, 2)), after_ms=rng.choice(_GAPS_MS[-3:]))
+    initial = [Operation("write", path=path) for path in ("d/f", "d/s/h", "e/f")]
+    initial += [Operation("unpack", path="d/s", n=rng.randint(2, 6)), Operation("symlink", path="d/k", other="f")]
+    new = rng.choice(("r", "r", "e/r"))
+    move = replace(op, do="rename", other=new)
+    fill = [replace(op, do="unpack", path=f"{new}/s", n=rng.randint(2, 6)), Operation("write", host, f"{new}/f")]
+    fill += [Operation("symlink", host, rng.choice((f"{new}/k", "l")), "f")] * rng.randrange(2)
+    back = replace(move, path=new, other=rng.choice(("d", "q")), after_ms=rng.choice(_GAPS_MS))
+    rights = replace(op, do="chown_all", n=rng.choice(_USERS)), replace(op, do="chmod_all", n=rng.choice(_MODES))
+    episode = rng.choice(([move], [move], [move, back], fill, fill, [rng.choice(rights)], [replace(op, do="remove")]))
+    race = Operation("", rng.choice((host, other, other)), after_ms=30, after_jobs=rng.randint(1, 8))
+    path = rng.choice(("d/f", "d/s/h", "d/s/new", f"{new}/f", f"{new}/s/h"))
+    kill = replace(race, do="kill", ms=rng.choice(_OUTAGES_MS[:7]))
+    change = replace(race, do=rng.choice(("write", "write", "remove", "chmod")), path=path)
+    change = replace(change, n=0o600) if change.do == "chmod" else change
+    episode = [*episode, *rng.choice(([kill], [kill], [change], [change], []))]
+    if rng.random() < 0.5:  # without other faults, more is promised
+        scenario = Scenario(seed, scenario.hosts, aside=scenario.aside, loss=scenario.loss)
+    at = rng.choice((0, rng.randint(0, len(scenario.operations))))
+    operations = (*scenario.operations[:at], *episode, *scenario.operations[at:])
+    staging_ms = rng.choice((0, 1, 1, 30))
+    return replace(scenario, initial=(*initial, *scenario.initial), operations=operations, staging_ms=staging_ms)
+
+
 def _over_ethernet(seed: int) -> Scenario:
     rng = Random(seed)
     hosts = rng.choice((2, 2, 2, 3))

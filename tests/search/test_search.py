@@ -13,7 +13,17 @@ from msgspec.structs import replace
 
 from .__main__ import main
 from .exemptions import Exemption
-from .generator import OPERATIONS, make, make_ignoring, make_partial, make_udp, make_undo, mutate, with_old_agents
+from .generator import (
+    OPERATIONS,
+    make,
+    make_ignoring,
+    make_partial,
+    make_udp,
+    make_undo,
+    make_units,
+    mutate,
+    with_old_agents,
+)
 from .loader import ROOT
 from .plants import PLANTS
 from .releases import Release
@@ -75,6 +85,13 @@ def test_scenarios_with_point_in_time_restores_keep_all_promises(runner: Runner,
     """To shrink one that fails: tools/search --undo --from SEED --seeds 1"""
     for number in range(seed, seed + SEEDS_PER_TEST):
         assert_passes(runner, make_undo(number))
+
+
+@pytest.mark.seeds(quick=2, deep=40, step=SEEDS_PER_TEST)
+def test_scenarios_with_commands_over_a_directory_keep_all_promises(runner: Runner, seed: int) -> None:
+    """To shrink one that fails: tools/search --units --from SEED --seeds 1"""
+    for number in range(seed, seed + SEEDS_PER_TEST):
+        assert_passes(runner, make_units(number))
 
 
 @pytest.mark.seeds(quick=1, deep=40, step=SEEDS_PER_TEST)
