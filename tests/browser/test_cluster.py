@@ -113,7 +113,7 @@ def test_the_version_that_lost_a_conflict_is_kept_by_two_clicks(cluster: Cluster
     tab.goto(f"{PAGE}#conflicts")
     file = tab.get_by_role("article")
     expect(file.get_by_role("heading")).to_have_text(f"www:{SHOWN}")
-    file.get_by_role("button", name=f"Keep the version of {loser}").click()
+    file.get_by_role("button", name=f"Keep this version, by {loser}").click()
     tab.get_by_role("dialog").get_by_role("button", name="Keep it").click()
     # Then all hosts have it, and nothing else
     expect(tab.get_by_text("No conflicts.")).to_be_visible()

@@ -185,7 +185,7 @@ def test_long_names_do_not_make_the_page_wider_than_a_phone(agent: ScriptedAgent
         expect(tab.get_by_text("Asking ")).to_have_count(0)
         wide[view[:9]] = tab.evaluate("document.documentElement.scrollWidth - innerWidth")
     tab.goto(f"{PAGE}#conflicts")
-    tab.get_by_role("button", name="Keep the version of web2").click()
+    tab.get_by_role("button", name="Keep this version, by web2").click()
     wide["question"] = tab.get_by_role("dialog").evaluate("one => one.scrollWidth - one.clientWidth")
     assert {view: more for view, more in wide.items() if more > 0} == {}
 

@@ -50,7 +50,7 @@ function diffButton(copy, several) {
 
 function version(conflict, one, newest) {
   const notes = [one.now ? "has the name now" : "conflict copy", ...(newest ? ["newest"] : [])];
-  const name = `Keep the version of ${one.author || "an unknown host"}`;
+  const name = `Keep this version, by ${one.author || "an unknown host"},`;
   return h(
     "li",
     { key: one.at },
