@@ -30,6 +30,7 @@ HTTP2 = (
     + (bytes.fromhex("004000 09 00 00000001") + bytes(1 << 14)) * 30
 )
 MOST_BYTES = 120 << 20
+MOST_PER_WAITING_CLIENT = 68 << 10
 MOST_SECONDS = 0.02
 """The processor time that one stranger may cost."""
 
@@ -112,13 +113,15 @@ def test_a_thousand_clients_that_wait_for_messages_take_little_memory(gate: Gate
     """They are root's, and the agent is silent.."""
     body = b'{"msg_type":"MSG_RECV_REQ","saddr":1,"daddr":5000,"wait_ms":60000}' + b" " * 20_000
     head = b"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n"
+    _expect_page(gate)
+    idle = gate.memory()
     with ExitStack() as opened:
         for number in range(CLIENTS):
             client = opened.enter_context(socket.create_connection(("127.0.0.1", gate.broker), timeout=60))
             client.sendall(head % len(body) + body)
             if number % 20 == 19:  # so that the gate has read all requests at the end
                 _expect_page(gate)
-        assert gate.memory() < MOST_BYTES
+        assert gate.memory() - idle < CLIENTS * MOST_PER_WAITING_CLIENT
 
 
 def _expect_page(gate: Gate) -> None:

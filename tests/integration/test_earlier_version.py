@@ -41,6 +41,8 @@ def unpack(commit: str, code: Path) -> Path:
         archive.extractall(code)
     named = code / "l2sync/__init__.py"
     named.write_text(re.sub(r'(__version__ = "[^"]*)', rf"\1+g{commit}", named.read_text()))
+    if not hasattr(os, "memfd_create"):
+        named.write_text(f"{named.read_text()}\n{(HERE / 'missing_calls.py').read_text()}")
     return code
 
 

@@ -21,7 +21,7 @@ from tests.rig.debian_roots import cached_root, configure_sources, lend_python
 from tests.rig.routed_lab import RoutedLab
 from tests.system.store.test_mounted_files import container
 
-from .debian import PYTHON, SUITE
+from .debian import SUITE
 from .name_server import NAME_SERVER, name_server
 from .pages import ROOT, lines
 
@@ -47,7 +47,7 @@ def build_from_dockerfile(place: Path) -> None:
     buildah("add", base, str(cached_root(SUITE, ["apt"])), "/")
     for prefix, target in lend_python(root := Path(buildah("mount", base))).items():
         shutil.copytree(prefix, root / target[1:], symlinks=True)
-    (root / "usr/local/bin/python3").symlink_to(PYTHON)
+        buildah("config", f"--env=PATH={target}/bin:/usr/sbin:/usr/bin", base)  # venv doesn't follow links to a prefix
     volumes = [f"--volume={path}:{to}:ro" for path, to in configure_sources(root).items()]
     buildah("commit", "--rm", base, "localhost/base")
     options = ["--pull-never", "--isolation=chroot", "--build-arg=BASE=localhost/base", *volumes]

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
+from multiprocessing import get_context
 from pathlib import Path
 
 from .maker import make
@@ -78,7 +79,7 @@ def _outcomes(arguments: argparse.Namespace) -> Iterator[Outcome]:
         for seed in seeds:
             yield _one(seed, arguments.nodes, arguments.segments, arguments.plant)
         return
-    with ProcessPoolExecutor(arguments.jobs) as pool:
+    with ProcessPoolExecutor(arguments.jobs, get_context("fork")) as pool:  # a new process can't import this module
         waiting = [pool.submit(_one, seed, arguments.nodes, arguments.segments, arguments.plant) for seed in seeds]
         try:
             for one in waiting:

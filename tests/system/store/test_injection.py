@@ -58,11 +58,12 @@ def test_what_is_counted_is_what_is_injected(tmp_path: Path) -> None:
         return len([os.stat(tmp_path), os.stat(tmp_path)]) == 2
 
     assert trial(act, trace) == Trial(0, False)
-    assert counted(trace) == [Call("newfstatat", 1), Call("newfstatat", 2)]
-    assert trial(act, trace, "newfstatat:signal=KILL:when=2") == Trial(-9, True)
-    assert trial(act, trace, "newfstatat:signal=KILL:when=3") == Trial(0, False)
-    assert trial(act, trace, "newfstatat:error=EIO:when=2") == Trial(70, True)
-    assert trial(act, trace, "newfstatat:error=EIO:when=3") == Trial(0, False)
+    call = counted(trace)[0].name  # it depends on the C library that Python was built for
+    assert call in ("stat", "newfstatat") and counted(trace) == [Call(call, 1), Call(call, 2)]
+    assert trial(act, trace, f"{call}:signal=KILL:when=2") == Trial(-9, True)
+    assert trial(act, trace, f"{call}:signal=KILL:when=3") == Trial(0, False)
+    assert trial(act, trace, f"{call}:error=EIO:when=2") == Trial(70, True)
+    assert trial(act, trace, f"{call}:error=EIO:when=3") == Trial(0, False)
 
 
 @pytest.mark.parametrize("whole", [True, False])
