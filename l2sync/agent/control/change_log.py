@@ -28,8 +28,8 @@ from l2sync.schema.requests import ChangeRecord, ChangesTold
 FILE_NAME = "changes.jsonl"
 MOST_BYTES = 8 << 20
 """The largest size of a file. There are two, so at least nearly this much is kept."""
-MOST_WAITING = 8 << 20
-"""The most bytes of changes that wait to be written."""
+MOST_WAITING = 24 << 20
+"""The most bytes of changes that wait to be written. One commit may have as many as the files can keep."""
 MOST_RECENT = 1 << 20
 """The most bytes of recent changes in memory, from which `l2sync log --follow` is answered."""
 PIECE = 1 << 20
@@ -158,7 +158,8 @@ class ChangeLog:
             if count:
                 self._number = records[count - 1].number
                 self.waiting.extend(records[:count], sizes[:count])
-                self.recent.extend(records[:count], sizes[:count])
+                first = max(0, bisect_left(before, before[count] - MOST_RECENT) - 1)  # earlier ones would not stay
+                self.recent.extend(records[first:count], sizes[first:count])
                 self._floor = self.recent.shrink(MOST_RECENT) or self._floor
 
     @property

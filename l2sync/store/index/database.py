@@ -107,8 +107,8 @@ class Database:
 
     # --- writing ----------------------------------------------------------------------------------
 
-    def insert(self, into: str, rows: Sequence[tuple[object, ...]]) -> None:
-        """Insert many rows with each statement.
+    def insert(self, into: str, rows: Sequence[tuple[object, ...]], then: str = "") -> None:
+        """Insert many rows with each statement. ``then``: what follows the values.
 
         Each statement releases the interpreter lock, which has to be got back (decision 43).
         """
@@ -116,9 +116,9 @@ class Database:
         for count in (_ROWS_A_STEP, _ROWS_OF_REST):
             while len(rows) - at >= count:
                 some = rows[at : (at := at + count)]
-                self._db.execute(_inserting(into, len(some[0]), count), [*chain.from_iterable(some)])
+                self._db.execute(_inserting(into, len(some[0]), count, then), [*chain.from_iterable(some)])
         if rows[at:]:
-            self._db.executemany(_inserting(into, len(rows[0]), 1), rows[at:])
+            self._db.executemany(_inserting(into, len(rows[0]), 1, then), rows[at:])
 
     @contextmanager
     def transaction(self, mode: Literal["IMMEDIATE", "DEFERRED"] = "IMMEDIATE") -> Iterator[None]:
@@ -154,5 +154,5 @@ def _with_keys(query: str, count: int) -> str:
 
 
 @cache
-def _inserting(into: str, columns: int, rows: int) -> str:
-    return f"{into} VALUES " + ", ".join(["(" + ", ".join("?" * columns) + ")"] * rows)
+def _inserting(into: str, columns: int, rows: int, then: str) -> str:
+    return f"{into} VALUES " + ", ".join(["(" + ", ".join("?" * columns) + ")"] * rows) + then

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cache
-from itertools import compress, count
+from itertools import batched, compress, count
 from pathlib import Path
 from typing import NamedTuple
 
@@ -60,6 +60,14 @@ class _Columns(NamedTuple):
     packed: bytes
     signature: bytes
     owners: OwnerMap
+
+
+_OUTBOX_PATHS = 2000
+"""The changes of a larger transaction take several rows of the outbox, so that hooks still get their paths."""
+_UPDATE_ENTRY = """ ON CONFLICT(id) DO UPDATE
+    SET kind=excluded.kind, packed=excluded.packed, signature=excluded.signature"""
+"""Unlike a replacement, it leaves the index of paths alone."""
+_DELETE_CHUNKS = ") DELETE FROM chunk WHERE (hash, entry, offset) IN (SELECT * FROM gone)"
 
 
 class Row(_Columns):
@@ -382,10 +390,10 @@ class Index(Database):
                 undo.add_packed(visible)
         undo.size = sum(signed.entries.sizes)
         with self.transaction():
-            if change.gone:
-                self._db.executemany("DELETE FROM chunk WHERE hash=? AND entry=? AND offset=?", change.gone)
-            self.insert("INSERT OR REPLACE INTO entry", change.rows)
-            self.insert("INSERT OR IGNORE INTO chunk", change.made)
+            # In the order of their keys, since a large transaction has more pages than the cache.
+            self.insert("WITH gone(hash, entry, offset) AS (", sorted(change.gone), _DELETE_CHUNKS)
+            self.insert("INSERT OR REPLACE INTO entry", change.rows, _UPDATE_ENTRY)
+            self.insert("INSERT OR IGNORE INTO chunk", sorted(change.made))
             if change.parted:
                 self._db.executemany("DELETE FROM link WHERE label=? AND entry=?", change.parted)
             self.insert("INSERT OR IGNORE INTO link", change.linked)
@@ -393,29 +401,29 @@ class Index(Database):
                 self._set_counter(counter)
             if batch is not None:
                 self._db.execute("DELETE FROM journal WHERE batch=?", (batch,))
-            outbox_batch = self._log(
+            outbox_batches = self._log(
                 changed, None if is_filling and self._next_id > first_new else undo, counter is None
             )
-        self._logged(outbox_batch)
+        self._logged(outbox_batches)
         if self.blind:
             others = (entry.path for entry in signed.entries.exceptions if entry.kind is not Kind.FILE)
             self.set_blind(self.blind.difference(signed.signed_paths(), signed.entries.deleted_paths(), others))
 
-    def _log(self, changed: list[TreePath], undo: Record | None, by_commit: bool = False) -> Batch | None:
+    def _log(self, changed: list[TreePath], undo: Record | None, by_commit: bool = False) -> list[Batch]:
         """Write outbox and undo log within a transaction. ``undo``: None if the tree's past is unknown up to now."""
         self.undo_log.check()
-        outbox_batch = self.outbox.write(changed) if changed else None
-        number = self.outbox.last if outbox_batch is None else outbox_batch.number
+        outbox_batches = [self.outbox.write(some) for some in batched(changed, _OUTBOX_PATHS, strict=False)]
+        number = outbox_batches[-1].number if outbox_batches else self.outbox.last
         if undo is None:
             self.undo_log.restart(number)
         elif undo.paths:
             self.undo_log.write(undo, number, by_commit)
-        return outbox_batch
+        return outbox_batches
 
-    def _logged(self, outbox_batch: Batch | None) -> None:
+    def _logged(self, outbox_batches: list[Batch]) -> None:
         self.undo_log.committed()
-        if outbox_batch is not None:
-            self.outbox.committed(outbox_batch)
+        for batch in outbox_batches:
+            self.outbox.committed(batch)
 
     def changed(self, digests: Mapping[TreePath, bytes]) -> set[TreePath]:
         """The paths whose entries have other digests than these. That of a path without an entry is all zeros."""
@@ -441,8 +449,8 @@ class Index(Database):
             self._db.executemany("DELETE FROM entry WHERE path=?", [(path,) for path in rows])
             if changed:
                 self.undo_log.set_filling(True)
-            outbox_batch = self._log(changed, None if changed else Record())
-        self._logged(outbox_batch)
+            outbox_batches = self._log(changed, None if changed else Record())
+        self._logged(outbox_batches)
 
     def mend(self) -> int:
         """Delete the rows that can't be read, durably. Returns their number. Their paths are then scanned again.

@@ -84,3 +84,15 @@ def test_it_stays_small_if_nobody_takes_anything(tmp_path: Path, monkeypatch: py
     assert len(rows) <= 21 and rows[-1] == (51, None)
     assert sum(size or 0 for _, size in index.execute("SELECT number, length(paths) FROM outbox")) <= 100
     assert index.outbox.after(0)[0].paths is None
+
+
+def test_a_large_transaction_names_all_its_paths(pair, monkeypatch):
+    monkeypatch.setattr("l2sync.store.index.index._OUTBOX_PATHS", 3)
+    monkeypatch.setattr("l2sync.store.index.outbox.MOST_PATHS", 3)
+    a, b = pair
+    for number in range(10):
+        (a.root / f"f{number}").touch()
+    taken = b.store.index.outbox.last
+    b.mirror(a)
+    named = [path for batch in b.store.index.outbox.after(taken) for path in batch.paths]
+    assert {b"f%d" % number for number in range(10)} <= set(named)
