@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from l2sync.modtree import ROOT, TreePath, ancestors, is_too_long
+from l2sync.modtree.paths import child_path
 from l2sync.native import read_signatures
 from l2sync.native.batch_loops import by_directory
 from l2sync.store.fs.descriptor import opened
@@ -36,11 +37,13 @@ class FileSizes:
     def walk(self, tops: Iterable[TreePath]) -> Iterator[SignedFiles]:
         """The regular files at and below these paths with their signatures, in portions. Raises OSError."""
         wanted = set(tops)
-        outermost = sorted(path for path in wanted if wanted.isdisjoint(ancestors(path)))
         waiting: list[tuple[TreePath, list[bytes] | None]] = [(ROOT, None)]
         if ROOT not in wanted:
-            visible = (path for path in outermost if not self._ignore.any_above(path))
-            waiting = [(TreePath(above), names) for above, names in by_directory(visible)]
+            waiting = []
+            for above, some in by_directory(sorted(wanted)):
+                first = child_path(TreePath(above), some[0])
+                if wanted.isdisjoint(ancestors(first)) and not self._ignore.any_above(first):
+                    waiting.append((TreePath(above), some))
         with closing(Beneath(self._root)) as beneath, entered(beneath, self._mounts):
             while waiting:
                 directory, chosen = waiting.pop()

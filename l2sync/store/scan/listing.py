@@ -24,7 +24,7 @@ from l2sync.modtree import (
     leads_to_private,
     split_path,
 )
-from l2sync.native.batch_loops import read_directory
+from l2sync.native.batch_loops import by_directory, read_directory
 from l2sync.store.fs.copy_area import has_child, holder_of_copy, open_folder
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY, Swapped
@@ -61,6 +61,18 @@ class Listing:
         if self._beneath.leads_to_private(path) or any(covers(place, path) for place in self._moved):
             return True
         return self._ignore.any_above(path) or (path.find(PREFIX) >= 0 and self._in_transit(path))
+
+    def without_left_out(self, paths: Iterable[TreePath]) -> set[TreePath]:
+        """The paths of which `leaves_out` is false. It is asked once for the ordinary names of a directory."""
+        kept = set[TreePath]()
+        for above, names in by_directory(sorted(paths)):
+            prefix = above + b"/" if above else b""
+            some = [TreePath(prefix + name) for name in names]
+            if not above or self._moved or not self._beneath.plain or PREFIX in b"/".join(names):
+                kept.update(path for path in some if not self.leaves_out(path))
+            elif not self.leaves_out(some[0]):
+                kept.update(some)
+        return kept
 
     def _in_transit(self, path: TreePath) -> bool:
         """Whether the path is a transit directory, or in one."""

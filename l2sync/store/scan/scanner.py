@@ -131,10 +131,13 @@ class Scanner:
         """Returns the paths that were to be scanned."""
         self._conclusions.found.too_little |= self._beneath.has_unscanned_copy
         wanted = set(paths)
-        wanted = {path for path in wanted.union(self._orphans(wanted)) if not self._listing.leaves_out(path)}
+        known = self._signatures(wanted)
+        orphans = self._orphans(wanted - known.keys())
+        wanted = self._listing.without_left_out(wanted.union(orphans))
         listed = {path for path in wanted if path not in self._attributes_only}
-        tops = {path for path in wanted if path == ROOT or parent(path) not in listed}
-        self._known = self._signatures(tops | directories_above(tops))
+        tops = {path for path in wanted if not path or path.rpartition(b"/")[0] not in listed}
+        known |= self._signatures(directories_above(tops).union(orphans))
+        self._known = {path: known[path] for path in known.keys() & (tops | directories_above(tops))}
         ordered = sorted(wanted)
         siblings: dict[TreePath, list[bytes]] = {}
         named = tops.difference([path for path, sig in self._known.items() if not signed_inode(sig)])
@@ -144,7 +147,7 @@ class Scanner:
         for at, path in enumerate(ordered):
             if at % _MOST_ROWS == 0:
                 self._ahead, self._rows = tops.intersection(ordered[at : at + _MOST_ROWS]), None
-            if path in absent or self._covered(path):
+            if path in absent or (path in self._visited and path not in self._directories) or self._covered(path):
                 continue
             if path not in self._visited:
                 if path not in tops:  # its directory was listed without it: it is gone, or the directory is
@@ -180,13 +183,11 @@ class Scanner:
             self._conclusions.found.too_little |= bool(self._conclusions.opened) or is_gone
 
     def _orphans(self, paths: set[TreePath]) -> list[TreePath]:
-        """The living paths below those that the index lacks, as after a commit whose new directory a user has changed.
+        """The living paths below these, which have no row, as after a commit whose new directory a user has changed.
 
         Such a directory is walked, and a walk finds nothing missing.
         """
-        if not (holders := self._index.with_alive_below(paths - {ROOT})):
-            return []
-        return [below for path in holders.difference(self._signatures(holders)) for below in self._index.alive(path)]
+        return [below for path in self._index.with_alive_below(paths - {ROOT}) for below in self._index.alive(path)]
 
     def _signatures(self, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:
         return {path: sig for path, _, sig in self._index.signatures(paths)}
