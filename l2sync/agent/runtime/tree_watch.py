@@ -301,7 +301,7 @@ class TreeWatch:
                 if not self._behind:
                     with trio.CancelScope() as self._ear:
                         await trio.lowlevel.wait_readable(watcher.fileno())
-                    if self.scheduler.own_writes.many(self._clock()):
+                    if self.scheduler.expects_many_events(self._clock()):
                         await trio.sleep(GATHER_S)
                 if self._behind or not self.hear():
                     await self._drain()

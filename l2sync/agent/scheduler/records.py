@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
+from functools import cache
 from typing import NamedTuple
 
 from l2sync.base.backoff import Backoff
@@ -266,11 +267,16 @@ class PendingPaths:
         old time on to each other for ever.
         """
         met = {}
+
+        @cache
+        def since_of(directory: TreePath) -> int:
+            leading = (scanned[one].since for one in (directory, *ancestors(directory), WHOLE) if one in scanned)
+            return min(leading, default=NEVER)
+
         for path in paths:
-            since = min(
-                (scanned[one].since for one in (path, *ancestors(path), WHOLE) if one in scanned), default=began
-            )
-            record = met[path] = self.records.setdefault(path, Record(since, since))
+            since = min(since_of(TreePath(path.rpartition(b"/")[0])), scanned[path].since if path in scanned else NEVER)
+            since = began if since == NEVER else since
+            record = met[path] = self.records.get(path) or self.records.setdefault(path, Record(since, since))
             record.since = min(record.since, since)
             if record.deferral is None:
                 record.complete = min(record.complete, since)

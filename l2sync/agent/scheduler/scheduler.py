@@ -37,6 +37,11 @@ MAX_UNSENT = 1000
 """The next part of a scan waits while more changes are unsent, so that reading them doesn't queue behind it."""
 STALL = SECOND
 """If the node has begun no batch for this long, scans don't wait for it."""
+BULK, BULK_INTERVAL = 32, 400 * MS
+"""After two scans in a row that each find so many changes, the next begins no sooner than this after the last.
+
+A command such as ``rm -r`` is still at work then. Each scan costs all hosts a sync, which slows that down, too.
+"""
 _POLL = 10 * MS
 """How often the node's progress is checked while a scan waits for it."""
 _FLUSH_RETRY = 50 * MS
@@ -133,6 +138,8 @@ class Scheduler:
         self._recheck = False
         """Whether a scan has ended, or a callback was added, since held results and callbacks were last checked."""
         self._hashed = False
+        self._bulk_began, self._rest_until = -NEVER, 0
+        """When the last scan began, if it found `BULK` changes; and until when settled paths wait."""
         self._logs, self._poll_at = set[TreePath](), 0
         """All that were logs since the last poll, and the time of the next."""
         self._last_whole: tuple[int, int] | None = None
@@ -273,6 +280,10 @@ class Scheduler:
         # A report has the time at which it was read. Its write is only known to follow the last reading before that.
         return max((at for at in self._heard_at if at < limit), default=None)
 
+    def expects_many_events(self, now: int) -> bool:
+        """Whether a commit or a user's command is changing many paths. It is cheaper to read those events together."""
+        return self.own_writes.many(now) or now - self._bulk_began < 2 * BULK_INTERVAL
+
     def next_deadline(self, now: int) -> int | None:
         """When to call `advance` if there is no input until then; None if there is no need."""
         if self._scan is not None:
@@ -284,7 +295,8 @@ class Scheduler:
         if self._view.index_lags():
             return now + _POLL
         flush, poll = self._flush_at if self._flushes else None, self._poll_at if self._logs else None
-        return earliest([self.pending.timers.next_deadline(), self.pending.whole_at(), flush, poll])
+        settled = self.pending.timers.next_deadline()
+        return earliest([settled and max(settled, self._rest_until), self.pending.whole_at(), flush, poll])
 
     # --- effects ----------------------------------------------------------------------------------
 
@@ -363,7 +375,7 @@ class Scheduler:
             logs, self._logs = frozenset(self._logs - self.pending.records.keys()), set(self.pending.logs)
             self._poll_at = now + max(_LOG_POLL, _PER_LOG * len(logs))
             self._start(_Scan(now, logs, {}, [], False, now), set())
-        elif paths := paths or self.pending.due(now):
+        elif paths := paths or (self.pending.due(now) if now >= self._rest_until else []):
             self._begin(paths, [], now)
 
     def _begin(self, paths: Paths | None, requests: list[_Request], now: int, at_once: bool = False) -> None:
@@ -454,6 +466,9 @@ class Scheduler:
         self.pending.meet(scan.records, [*scan.deferred, *(held.keys() & scan.held)], scan.began)
         if scan.paths is None:
             self._last_whole = scan.began, now - scan.began
+        if scan.found >= BULK and scan.began - self._bulk_began < 2 * BULK_INTERVAL:
+            self._rest_until = scan.began + BULK_INTERVAL
+        self._bulk_began = scan.began if scan.found >= BULK else -NEVER
         if scan.at_once:
             self._flush_at = now + _FLUSH_RETRY
         failed = isinstance(result, Exception)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from l2sync.agent.scheduler.scheduler import MAX_UNSENT, STALL
+from l2sync.agent.scheduler.scheduler import BULK, BULK_INTERVAL, MAX_UNSENT, STALL
 from l2sync.base.time_units import MS, SECOND
 from l2sync.modtree import Kind
 from l2sync.store import Naming, Touched
@@ -38,6 +38,17 @@ def test_a_scan_gets_the_deferrals_of_the_scans_before():
     bench.write(b"f")
     bench.run(200 * MS)
     assert [list(scan.deferred) for scan in bench.scans[:2]] == [[], [b"f"]]
+
+
+@pytest.mark.parametrize(("count", "scans"), [(BULK, range(2, 8)), (1, range(90, 110))])
+def test_a_command_that_keeps_changing_many_paths_gets_few_scans(count, scans):
+    bench = Bench()
+    for step in range(100):
+        for number in range(count):
+            bench.write(b"%d-%d" % (step, number))
+        bench.run(15 * MS)
+    bench.run(BULK_INTERVAL + 100 * MS)
+    assert len(bench.scans) in scans and bench.node == bench.disk
 
 
 def test_the_events_of_own_commits_wait_longer():
