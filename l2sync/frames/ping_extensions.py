@@ -42,10 +42,11 @@ BACKLOGS = Feature(0x2000)
 """A node sends and reads the ``backlog`` and ``tree_size`` payloads of an updtree."""
 MOVES = Feature(0x4000)
 """A node derives the entries of a moved directory from those of its tops."""
+SUBTREES = Feature(0x8000)
+"""A node reads the marks of the batches that bring one new subtree."""
 
-ALL_FEATURES = (
-    Feature(sum(Feature)) | MOVES | BACKLOGS | PARTIAL_TREES | CALLS | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
-)
+_UNNAMED = SUBTREES | MOVES | BACKLOGS | PARTIAL_TREES | CALLS | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
+ALL_FEATURES = Feature(sum(Feature)) | _UNNAMED
 """The features of this agent."""
 
 

@@ -44,6 +44,7 @@ from .staging.pending_io import sync_overlapped
 from .staging.prepare import Preparation, StagingResult
 from .staging.reusable_staging import ReusableStaging
 from .staging.spare_files import SpareFiles
+from .staging.staged_directories import StagedDirectories
 from .staging.staging import StagedBatch
 from .staging.swap import Swapper
 from .staging.sweep import sweep
@@ -76,6 +77,8 @@ class Batches:
         self._versions = versions
         self._scans = scans
         self._staged: dict[BatchKey, StagedBatch] = {}
+        self.first_parts: dict[BatchKey, BatchKey] = {}
+        """For batches that are about to be prepared: the batch whose staged directories they may use."""
         self._reusable_staging = ReusableStaging(index)
         self.reservations = Reservations(guard.root, index, self._staged, self._reusable_staging, versions)
         self.confinements = Confinements()
@@ -111,6 +114,9 @@ class Batches:
         entries = PackedEntries.of(entries)
         self._end(key, keep=False)
         batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve, self.threads)
+        first = self._staged.get(self.first_parts.pop(key)) if key in self.first_parts else None
+        if first is not None and first.beneath is beneath and first.directories.is_shared:
+            batch.directories = first.directories
         refused = self._refused(entries, beneath)
         entries = entries.without(refused)
         batch.journaled = self._index.journal.write(batch.label, entries)
@@ -146,6 +152,29 @@ class Batches:
         if batch.complete:
             batch.io.begin_sync()
 
+    def merge(self, key: BatchKey, later: Iterable[BatchKey]) -> None:
+        """Give a batch the files of later ones, and end those. Its commit reports a file that was lost as lacking."""
+        first = self._staged.get(key)
+        for other in later:
+            part = self._staged.get(other)
+            if first is not None and part is not None and part.beneath is first.beneath and part.beneath.plain:
+                with suppress(OSError):
+                    first.absorb(part)
+                    part.directories = StagedDirectories(part.fd, part.label)
+            self._end(other, keep=part is not None and part.received and bool(part.files))
+
+    def _unshare(self, batch: StagedBatch) -> None:
+        """Split a batch's unit. If other batches use its staged directories, the files of all get flat names."""
+        staged = batch.directories
+        parts = [batch, *(one for one in self._staged.values() if one.directories is staged and one is not batch)]
+        if len(parts) > 1:
+            for part in parts:
+                part.flatten(part.files)
+                part.directories = StagedDirectories(part.fd, part.label)
+            staged.remove()
+        for part in parts:
+            part.directories.is_shared = False
+
     def pending(self, key: BatchKey) -> list[Future[Any]]:
         """The writes and syncs that a commit of this batch would have to wait for."""
         return self._staged[key].io.running() if key in self._staged else []
@@ -167,6 +196,7 @@ class Batches:
         """
         beneath, targets = swapper.beneath, PackedTargets.of(targets)
         if (staged := self._of(key, beneath)) is not None:
+            self._unshare(staged)
             staged.settle()
             self._check_room(staged)
         # Before the journal is written, because recovery would adopt what the journal names (decision 61).
@@ -281,6 +311,7 @@ class Batches:
     def discard(self, key: BatchKey) -> None:
         """Forget a batch. Its received chunks are kept for a while, in case another batch needs the same content."""
         batch = self._staged.get(key)
+        self.first_parts.pop(key, None)
         self._end(key, keep=batch is not None and batch.received)
 
     def discard_all(self) -> None:
@@ -291,6 +322,7 @@ class Batches:
     def close(self) -> None:
         """Close the staging directories. Unfinished batches stay in the journal and on disk, for the next start."""
         for batch in self._staged.values():
+            self._unshare(batch)
             batch.close(keep=batch.received)
         self._staged.clear()
         self.spares.clear()
@@ -325,6 +357,7 @@ class Batches:
 
     def _end(self, key: BatchKey, keep: bool) -> None:
         if (batch := self._staged.pop(key, None)) is not None:
+            self._unshare(batch)
             batch.close(keep)
             if keep:
                 self._reusable_staging.keep(batch)

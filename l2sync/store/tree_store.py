@@ -656,6 +656,17 @@ def run_commit(
     return amended(result, lingering, second), tuple(entry.path for entry in second.applied)
 
 
+def stage_with(store: TreeStore, key: BatchKey, first: BatchKey) -> None:
+    """Let a batch that is about to be prepared use the new directories of ``first``. Any thread."""
+    store._batches.first_parts[key] = first  # noqa: SLF001
+
+
+def merge_staged(store: TreeStore, key: BatchKey, later: Iterable[BatchKey]) -> None:
+    """See `Batches.merge`. Raises Paused."""
+    with store._access.index_errors():  # noqa: SLF001
+        store._batches.merge(key, later)  # noqa: SLF001
+
+
 def stage_in_background(store: TreeStore, meanwhile: Meanwhile) -> Callable[[BatchKey], list[Future[Any]]]:
     """Let other threads write and sync staged files. Returns `Batches.pending`, which is for the tree's thread.
 

@@ -70,7 +70,7 @@ from l2sync.node.api import (
     TreeSetup,
     WritersChecked,
 )
-from l2sync.node.api.effects import RecordLastFinal, StorePositions
+from l2sync.node.api.effects import MergeStaged, RecordLastFinal, StorePositions
 from l2sync.node.api.events import PositionsStored
 from l2sync.node.api.settings import JoinRecord
 
@@ -345,6 +345,9 @@ class SimDisk:
                         assert blake3(data).digest() == table[index].hash
                         have[table[index].hash] = bytes(data)
                 return Stored(self.name, key, sum(len(d) for _, d in chunks))
+            case MergeStaged(_, key, later) if key in self.staged:
+                for other in later:
+                    self.staged[key][1].update(self.staged.pop(other, ([], {}))[1])
             case Commit(_, key, targets, last):
                 return self._commit(key, targets, last)
             case Discard(_, key):

@@ -241,7 +241,8 @@ def make_units(seed: int) -> Scenario:
     at = rng.choice((0, rng.randint(0, len(scenario.operations))))
     operations = (*scenario.operations[:at], *episode, *scenario.operations[at:])
     staging_ms = rng.choice((0, 1, 1, 30))
-    return replace(scenario, initial=(*initial, *scenario.initial), operations=operations, staging_ms=staging_ms)
+    scenario = replace(scenario, staging_ms=staging_ms, batch_entries=rng.choice((0, 2, 3)))
+    return replace(scenario, initial=(*initial, *scenario.initial), operations=operations)
 
 
 def _over_ethernet(seed: int) -> Scenario:

@@ -19,6 +19,7 @@ import structlog
 import trio
 from msgspec.structs import replace
 
+from l2sync.agent import node_runtime
 from l2sync.base.transitions import observed
 from l2sync.schema.status import Status
 
@@ -75,6 +76,8 @@ def _run(scenario: Scenario, finish: Callable[[Outcome], NoReturn], main: Callab
     if scenario.hashing_ms:
         SimulatedHashing(scenario.seed, scenario.hashing_ms, lambda: world.working).install()
     SimulatedStaging(scenario.seed, scenario.staging_ms, lambda: world.working).install()
+    if scenario.batch_entries:
+        node_runtime.NodeSettings = partial(node_runtime.NodeSettings, batch_entries=scenario.batch_entries)
     if has_names(scenario):
         world.names.install()
     gc.disable()  # when it runs depends on what the process did before it forked

@@ -57,6 +57,8 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """If set, files from `simulated_hashing.LARGE` on are hashed in the background, for up to so long."""
     staging_ms: int = 0
     """If set, a few files count as many, and other threads write and sync them, each job after up to so long."""
+    batch_entries: int = 0
+    """If set, the limit of a batch's entries in the current release, so that a few files need several."""
     standby: bool = False
     """Whether each host has a second interface. Faults concern the first."""
     udp: Literal["", "multicast", "unicast"] = ""

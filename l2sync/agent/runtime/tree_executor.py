@@ -22,14 +22,14 @@ from l2sync.base.wakeups import Urgency
 from l2sync.modtree import Kind, TreePath
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 from l2sync.node import api
-from l2sync.node.api.effects import DiskRequest, RecordLastFinal, StorePositions
+from l2sync.node.api.effects import DiskRequest, MergeStaged, RecordLastFinal, StageWith, StorePositions
 from l2sync.node.api.events import PositionsStored
 from l2sync.store import Seen, TreeOptions, TreeStore
 from l2sync.store.commit.outcomes import outcomes_of
 from l2sync.store.history.restore import RestoreResult
 from l2sync.store.index.positions import read_positions, write_positions
 from l2sync.store.index.suspect_paths import write_suspect_paths
-from l2sync.store.tree_store import mount_notices, own_arrivals, run_commit
+from l2sync.store.tree_store import merge_staged, mount_notices, own_arrivals, run_commit, stage_with
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
@@ -117,6 +117,10 @@ class TreeExecutor:
                 self._commit(effect)
             case api.Discard(_, key):
                 self.jobs.do(lambda: self.store.discard(key), lambda _: None, lambda _: None)
+            case StageWith(_, key, first):
+                stage_with(self.store, key, first)
+            case MergeStaged(_, key, later):
+                self.jobs.do(lambda: merge_staged(self.store, key, later), lambda _: None, lambda _: None)
             case api.ReadChunks():
                 self.read_chunks(effect)
             case api.Rescan(_, paths, number, unlisted):

@@ -73,6 +73,26 @@ class Prepare:
 
 
 @dataclass(frozen=True, slots=True)
+class StageWith:
+    """A batch whose `Prepare` follows may use the new directories that ``first`` has staged (decision 168)."""
+
+    duty: ClassVar = Duty.DISK
+    tree: str
+    key: BatchKey
+    first: BatchKey
+
+
+@dataclass(frozen=True, slots=True)
+class MergeStaged:
+    """Give a batch what these later ones have staged, and end them. All are complete."""
+
+    duty: ClassVar = Duty.DISK
+    tree: str
+    key: BatchKey
+    later: tuple[BatchKey, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Store:
     """Write received chunks to the staging area. Answer: `Stored`. A chunk is (index in the batch's table, bytes)."""
 
@@ -401,6 +421,8 @@ DiskRequest: TypeAlias = (
     | RecordInSync
     | RecordLastFinal
     | StorePositions
+    | StageWith
+    | MergeStaged
     | Prepare
     | Store
     | Commit

@@ -15,6 +15,7 @@ from l2sync.modtree import TreePath, directories_above
 from l2sync.modtree.merge import kept_directories
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import Adopted, BatchKey, Commit, Committed, Discard, Prepare, Rescan
+from l2sync.node.api.effects import MergeStaged
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.rights.opening_checks import OpeningChecks
@@ -29,6 +30,7 @@ from .group_commit import absorb, group_of
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .moved_directory import split_move
+from .new_subtrees import NewSubtrees
 from .next_commit import NextCommit, plan_batch, plan_pending
 from .receive_budget import ReceiveBudget
 from .retries import drop_abandoned, drop_ignored, drop_lost, drop_replayed, note_outcomes, request, request_due
@@ -66,6 +68,7 @@ class BatchCommits:
         self.ctx = context
         self.commit_queue = CommitQueue(batches, context.cluster)
         self.opening_checks = OpeningChecks(context, self.commit_queue.earlier_entries)
+        self.subtrees = NewSubtrees(context, batches)
         self.running: dict[BatchKey, NextCommit] = {}
         """The commits that the disk is working on."""
         self._batches = batches
@@ -107,6 +110,7 @@ class BatchCommits:
 
     def settle(self, now: int) -> None:
         """Report what is staged. Go on with trees that are no longer paused, or whose pending entries may be ready."""
+        self._end_units(now)
         for key, batch in list(self._unreported.items()):
             if not self.commit_queue.is_full_for(batch, now):
                 del self._unreported[key]
@@ -121,6 +125,7 @@ class BatchCommits:
 
     def handle_timer(self, now: int) -> None:
         """End the back-offs that are over, and drop what waits for a peer that is gone."""
+        self._end_units(now)
         if is_sweep := now >= self._next_sweep:
             self._next_sweep = now + _SWEEP_INTERVAL
         for shared in self.ctx.trees.values():
@@ -133,7 +138,20 @@ class BatchCommits:
     def next_deadline(self) -> int | None:
         """When a pending entry may become ready by the passing of time alone (ns)."""
         trees = [shared for shared in self.ctx.trees.values() if shared.pending and shared.paused is None]
-        return earliest(due for shared in trees for due in (shared.pending.next_retry, self._plan_due(shared)))
+        times = [due for shared in trees for due in (shared.pending.next_retry, self._plan_due(shared))]
+        return earliest([*times, self.subtrees.next_deadline()] if self.subtrees else times)
+
+    def _end_units(self, now: int) -> None:
+        """Go on with each complete subtree as one batch, and with the parts of those that are split."""
+        for shared, parts in self.subtrees.review(now) if self.subtrees else ():
+            if parts:
+                later = tuple(part.key for part in parts[1:])
+                self.ctx.emit(MergeStaged(shared.name, parts[0].key, later))
+                self._end_absorbed(parts[1:])
+                for batch in self._batches.values():
+                    if not batch.follows.isdisjoint(later):
+                        batch.follows |= {parts[0].key}
+            self._next_commit(shared, now)
 
     def _plan_due(self, shared: SharedTree) -> int | None:
         """When to plan a tree's pending set (ns); None if nothing has changed since the last plan, or it can't be."""
@@ -205,7 +223,10 @@ class BatchCommits:
         self._staging.count(-sum(len(data) for _, data in batch.unstored))
         absorb(batch, group)
         self._staging.count(sum(len(data) for _, data in batch.unstored))
-        for other in group:
+        self._end_absorbed(group)
+
+    def _end_absorbed(self, batches: Iterable[IncomingBatch]) -> None:
+        for other in batches:
             self._staging.discard(other)
             other.advance(CommitState.COMMITTING)
             self._remove(other, CommitState.COMMITTED)

@@ -90,7 +90,7 @@ class CommitQueue:
             return False
         if batch.is_small and now - self._advanced_at.get(batch.shared.name, 0) > _HANGING:
             return False
-        waiting = self._waiting(batch.shared)
+        waiting = [other for other in self._waiting(batch.shared) if not other.is_held]
         is_busy = any(other.committing or other.storing for other in waiting)
         return len(waiting) > (_LONG_FOR_SMALL if batch.is_small else _LONG) and is_busy
 
@@ -98,11 +98,14 @@ class CommitQueue:
         return [self._batches[key] for key in self._queues.get(shared.name, []) if key in self._batches]
 
     def _may_commit(self, batch: IncomingBatch) -> bool:
+        if batch.is_held:
+            return False
         if batch.storing:
             return False  # its commit would wait for its content to be durable, and hold up all other batches
         # One that lacks directories may wait for this very batch. If it doesn't, their batch is followed as well.
         older = (self._batches[key] for key in batch.follows if key in self._batches)
-        return all(map(self._lacks_directories, older)) and not self._lacks_directories(batch)
+        is_next = all(not other.is_held and self._lacks_directories(other) for other in older)
+        return is_next and not self._lacks_directories(batch)
 
     def _lacks_directories(self, batch: IncomingBatch) -> bool:
         """Whether this batch needs directories that an earlier, uncommitted batch of the same node brings."""

@@ -22,6 +22,7 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.modtree.patches import is_move
+from l2sync.modtree.subtree_parts import Part, unpack_part
 from l2sync.native import Buffer
 from l2sync.node.api import BatchKey
 from l2sync.node.tree.pending_set import Wait
@@ -44,7 +45,7 @@ _UNKNOWN = Entry(path=ROOT, kind=Kind.DIR)
 """Takes the place of an entry that could not be read."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class IncomingBatch:
     """One incoming batch. ``relevant`` are the entries that say something new to this node.
 
@@ -100,6 +101,12 @@ class IncomingBatch:
     """Paths whose entries were sent as patches of entries that this node lacks. The list can't be read then."""
     move_digest: bytes | None = None
     """If it is a moved directory, and has only the tops of that: the `Move.digest`."""
+    part: Part | None = None
+    """Its mark, if it brings a part of a new subtree."""
+    is_held: bool = False
+    """Whether it waits for the other parts."""
+    last_part: int = 0
+    """If it has taken over the later parts: the number of the last one."""
     chunks: tuple[Chunk, ...] = ()
     progress_at: int = 0
     """When (ns) something of the batch last arrived, or the disk was seen to stage it."""
@@ -160,6 +167,8 @@ class IncomingBatch:
         in_place = self.content is ContentState.LISTING and first == len(self.entries)
         if not in_place or first + len(packed) > _MOST_ENTRIES:
             raise MalformedEntry("entries out of place in their batch")
+        if packed and (part := unpack_part(packed[-1])) is not None:
+            self.part, packed = part, packed[:-1]
         self.entry_bytes += _ENTRY * len(packed) + sum(map(len, packed))
         self.entries.extend(PackedEntries.of(packed, self._unpack))
 
@@ -193,7 +202,7 @@ class IncomingBatch:
         else:
             needed = {table.index[digest] for digest in chunk_table(self.relevant).index}
         size = sum([table.chunks[index].length for index in needed])
-        self.is_small = len(self.relevant) <= FEW_ENTRIES and size <= small_bytes
+        self.is_small = len(self.relevant) <= FEW_ENTRIES and size <= small_bytes and not self.is_held
         self.batch_receiver = BatchReceiver(self.number, table, needed, schedule)
         self.chunks = tuple(table.chunks)
         self.entry_bytes += _CHUNK * len(self.chunks)

@@ -131,6 +131,7 @@ class IncomingBatches(Component):
             return self.commits.complete(batch, now)
         choose_relevant(self.ctx, batch, now)
         self.commits.opening_checks.listed(batch.shared, batch.key, batch.entries, batch.relevant, now)
+        self.commits.subtrees.listed(batch)
         batch.tabulate(self.loss_reports.cadence(batch), self.ctx.settings.small_bytes)
         if batch.relevant:
             batch.prepare_at = now + Wake.LATE_CHUNK.delay
@@ -197,7 +198,8 @@ class IncomingBatches(Component):
             if not commit or batch.content is ContentState.LISTING:
                 self.commits.drop(batch)
                 continue
-            batch.follows = frozenset(other.key for other in self.commits.commit_queue.predecessors(batch))
+            earlier = self.commits.commit_queue.predecessors(batch) + self.commits.subtrees.predecessors(batch)
+            batch.follows = frozenset(other.key for other in earlier)
             batch.advance(CommitState.RELEASED)
             if not batch.relevant and (batch.passed_over or batch.shared.paused is not None):
                 self.commits.drop(batch)  # without a word: the origin would take this node for one that has it all
@@ -223,6 +225,7 @@ class IncomingBatches(Component):
 
     def peer_offline(self, session: int) -> None:
         """The origin is offline: drop its batches, except for those that are released and staged."""
+        self.commits.subtrees.origin_gone(session, self.ctx.now)
         for batch in [b for b in self.batches.values() if b.key[0] == session]:
             if not (batch.released and batch.staged):
                 self.commits.drop(batch)

@@ -104,7 +104,7 @@ def _source_of(ctx: Context, batch: IncomingBatch) -> Source:
     pending.arrivals += 1
     closed = {entry.path: entry for entry in batch.closed}
     carries_closed = peer is not None and ctx.supports(peer, CLOSED_ANCESTORS)
-    return Source(*batch.key, pending.arrivals, ctx.now, closed, carries_closed)
+    return Source(batch.key[0], batch.last_part or batch.number, pending.arrivals, ctx.now, closed, carries_closed)
 
 
 def _add_unstaged(ctx: Context, batch: IncomingBatch, source: Source) -> list[Record]:

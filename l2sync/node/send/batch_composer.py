@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 from typing import TypeAlias
 
 from l2sync.cluster import LockEntry
 from l2sync.modtree import (
+    ROOT,
     Entry,
     Kind,
     TreePath,
@@ -19,9 +21,9 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.moves import Move
 from l2sync.modtree.order import is_ordered, paths_in_order
-from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.modtree.patches import pack_move
-from l2sync.node.api import ScanParts
+from l2sync.modtree.subtree_parts import Part, pack_part
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.rights.closed_ancestors import closed_ancestors
@@ -32,6 +34,7 @@ from .batch_locks import lock_paths
 from .batch_pacing import BatchPacing
 from .batch_packing import pack_sendable
 from .moved_directories import split_unusual_moves
+from .new_subtrees import is_scanning, links_of_unit, ordinary_part, unit_ends
 from .ordinary_order import choose
 from .outgoing_batch import Lane, OutgoingBatch
 from .pointer_batches import choose_pointers
@@ -87,11 +90,17 @@ class BatchComposer:
         self._name_changes(shared)
         split_unusual_moves(self.ctx, shared)
         chosen: Sequence[Entry]
-        while (lane := self._next_lane(shared, now)) is not None:
+        subtrees = shared.unsent.subtrees
+        while not unit_ends(shared):
+            if (lane := self._next_lane(shared, now)) is None:
+                return None
             if lane is Lane.POINTERS:
                 settings = self.ctx.settings
+                most = min(links_of_unit(shared), settings.batch_entries) if subtrees else settings.batch_entries
+                if not most:
+                    break
                 lock_over = partial(_lock_over, self.ctx.cluster.lock_manager.users(shared.name_tag))
-                found = choose_pointers(shared, settings.batch_entries, settings.batch_bytes, lock_over)
+                found = choose_pointers(shared, most, settings.batch_bytes, lock_over)
                 if isinstance(found, Move):
                     return _batch_of_move(shared, found)
                 chosen, fresh = found
@@ -106,6 +115,12 @@ class BatchComposer:
             entries = _without_unwanted(self.ctx, shared, PackedEntries.of(chosen))
             if shared.first_merge is not None:
                 entries = entries.select([not shared.withholds(path) for path in entries.paths])
+            part = None
+            if lane is Lane.ORDINARY:
+                entries, part = ordinary_part(self.ctx, shared, entries, fresh)
+            elif lane is Lane.POINTERS and subtrees and entries:
+                part = subtrees.add_part(entries)
+            subtrees.unsent.difference_update(entry.path for entry in entries.exceptions)
             # Patches go out for new changes only: a peer that lacks an entry may lack its earlier version too.
             some, left_out = pack_sendable(entries.exceptions, partial(self._pack, shared) if fresh else pack_entry)
             for path, reason in left_out.items():
@@ -113,8 +128,8 @@ class BatchComposer:
             if entries := entries.without(left_out):
                 by_path = {entry.path: encoded for entry, encoded in some}
                 packed = [item if isinstance(item, bytes) else by_path[item.path] for item in entries.items]
-                return self._batch_of(shared, entries, packed, over, fresh, lane)
-        return None
+                return self._batch_of(shared, entries, packed, over, fresh, lane, part)
+        return _last_part(shared)
 
     def _batch_of(
         self,
@@ -124,6 +139,7 @@ class BatchComposer:
         over: LockEntry | None,
         fresh: bool,
         lane: Lane,
+        part: Part | None,
     ) -> NextBatch:
         pointers = shared.unsent.pointers
         for path in entries.paths if shared.path_failures.unreadable else ():
@@ -137,6 +153,7 @@ class BatchComposer:
         elif before:
             pointers.blockers.difference_update(entries.paths)
         packed += [encoded for _, encoded in pack_sendable(closed_ancestors(shared, entries))[0]]
+        packed += [pack_part(part)] if part is not None else ()
         return NextBatch(entries, packed, paths, fresh, lane, len(pointers.blockers) < before)
 
     def _next_lane(self, shared: SharedTree, now: int) -> Lane | None:
@@ -144,6 +161,8 @@ class BatchComposer:
         unsent, flying = shared.unsent, self._uncommitted(shared)
         if unsent.urgent:
             unsent.urgent.intersection_update([path for path in unsent.urgent if path in unsent.named])
+        if unsent.urgent and unsent.subtrees:
+            unsent.urgent -= {path for path in unsent.urgent if unsent.subtrees.holds(path)}
         if unsent.urgent and self._has_room(flying, Lane.EXPRESS) and self._would_wait(shared, flying):
             return Lane.EXPRESS
         if unsent.pointers:
@@ -171,7 +190,7 @@ class BatchComposer:
     def _would_wait(self, shared: SharedTree, flying: list[OutgoingBatch]) -> bool:
         """Whether the urgent changes would wait for large ones in the ordinary lane."""
         unsent = shared.unsent
-        if len(unsent.named) > MAX_URGENT or not self._has_room(flying, Lane.ORDINARY):
+        if unsent.subtrees or len(unsent.named) > MAX_URGENT or not self._has_room(flying, Lane.ORDINARY):
             return True
         if any(batch.lane is Lane.ORDINARY and not self._pacing.is_small(batch) for batch in flying):
             return True
@@ -208,7 +227,7 @@ class BatchComposer:
         in_batches = {path for batch in self._uncommitted(shared) for path in batch.withdrawn}
         if shared.unsent.pointers.awaits_successors(shared.tree, self.ctx.now, in_batches):
             return False
-        return not (shared.unsent.walk or shared.found or shared.scan_parts is not ScanParts.NONE)
+        return not is_scanning(shared)
 
     def _group(self, shared: SharedTree, flying: list[OutgoingBatch]) -> None:
         """Make a group of the waiting pointers. It follows all ordinary changes that are uncommitted now."""
@@ -341,8 +360,7 @@ class BatchComposer:
         The last batches of many become smaller: while all nodes commit the very last one, nothing is sent.
         """
         most, left = self.ctx.settings.batch_entries, len(shared.unsent.named)
-        more_comes = shared.found or shared.scan_parts is not ScanParts.NONE or shared.unsent.walk
-        if left >= 2 * most or more_comes or not self._uncommitted(shared):
+        if left >= 2 * most or is_scanning(shared) or shared.unsent.subtrees or not self._uncommitted(shared):
             return most
         return min(max(-(-left // 2), LEAST_OF_MANY), most)
 
@@ -403,6 +421,12 @@ class BatchComposer:
             return True  # without the whole entry, that peer could not number the chunks of the batch's other files
         flying = (batch for batch in self._batches.values() if batch.shared is shared and batch.lacking())
         return any(path in batch.entries.paths for batch in flying)
+
+
+def _last_part(shared: SharedTree) -> NextBatch:
+    """The batch that ends a unit. It has no entries, so it locks a path that the first part has locked."""
+    paths = list[bytes](islice(shared.unsent.subtrees.sent, 1))
+    return NextBatch(NO_ENTRIES, [pack_part(shared.unsent.subtrees.end())], paths or [ROOT], True, Lane.ORDINARY, False)
 
 
 def _batch_of_move(shared: SharedTree, move: Move) -> NextBatch:

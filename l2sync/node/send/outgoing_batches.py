@@ -22,6 +22,7 @@ from l2sync.frames import (
     pack_updtree,
 )
 from l2sync.modtree import TreePath
+from l2sync.modtree.subtree_parts import MAX_PARTS
 from l2sync.node.api import BatchKey, ChunksRead, DiskEvent, ReadChunks, Rescan
 from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
@@ -45,7 +46,7 @@ _BURST = 1600 << 10
 _LOOK_AGAIN = 100_000_000
 _REMIND = 5_000_000_000
 
-_MOST_SERVED = 32
+_MOST_SERVED = MAX_PARTS + 8
 """The most released batches that are kept although their receivers have all content, and only have to commit it."""
 
 

@@ -442,6 +442,8 @@ class SharedTree:
             entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
         if entry.kind is Kind.DIR:
             entry = with_attribute_clock(entry, old, bool(self.setup.exclude))
+            if (old is None or old.deleted) and seen.path and not is_pointer:
+                self.unsent.subtrees.unsent.add(seen.path)
         elif seen.path in self.new_names and entry.kind in (Kind.TOMBSTONE, Kind.LINK):
             entry = with_redirect(entry, self.new_names[seen.path], self.setup.exclude, wall)
         if old is not None:

@@ -13,6 +13,8 @@ from l2sync.modtree.replicas import lineage
 from l2sync.modtree.tree import entries_at
 from l2sync.node.order.pointer_queue import PointerQueue
 
+from .unsent_subtrees import UnsentSubtrees
+
 MOST_NAMED = 50_000
 """The most unsent changes of this node that are held by name. Each takes 120 bytes."""
 SWEPT_AT_ONCE = 5000
@@ -82,12 +84,13 @@ class UnsentChanges:
     put_back: dict[TreePath, tuple[int, int]] = field(default_factory=dict)
     """Files that were left out of a batch, each with the key of the peer's lock that it would have waited for."""
     pointers: PointerQueue = field(default_factory=PointerQueue)
+    subtrees: UnsentSubtrees = field(default_factory=UnsentSubtrees)
     ripe_at: int = 0
     """When entries that peers lack are sent (ns): they are collected for a moment, to go in one batch."""
 
     def __bool__(self) -> bool:
         """Whether something has to be sent."""
-        return bool(self.named or self.pointers.waiting or self.pointers.group or self.walk)
+        return bool(self.named or self.pointers.waiting or self.pointers.group or self.walk or self.subtrees)
 
     def add_own(self, path: TreePath, pointer: bool = False) -> None:
         """This path was changed here."""
@@ -145,4 +148,6 @@ class UnsentChanges:
         self.urgent.clear()
         self.put_back.clear()
         self.pointers.clear()
+        self.subtrees.unsent.clear()
+        self.subtrees.end()
         self.walk.end(counter)

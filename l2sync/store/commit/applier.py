@@ -124,7 +124,7 @@ class Applier:
         )
         self._new_files = NewFiles(batch, arrivals, self._writes)
         self._new_rights = NewRights(beneath, arrivals, self._writes)
-        self._new_directories = NewDirectories(batch, self._directories, self._new_files, arrivals)
+        self._new_directories = NewDirectories(batch, self._directories, self._new_files, arrivals, self.outcomes)
         self._old_files = OldFiles(
             swapper, batch, self.outcomes, keeping, self._written.enter, self._new_files, self._writes, arrivals
         )
@@ -148,7 +148,7 @@ class Applier:
             self._directories,
             self._jobs,
             # A bound method would make a reference cycle.
-            partial(_standing, self._ended, self._new_files, self._new_rights),
+            partial(_standing, self._ended, self._new_files, self._new_rights, self._new_directories),
             self._ignore,
             self._special,
             self._unsynced,
@@ -181,6 +181,8 @@ class Applier:
             for job in self.outcomes.in_order():
                 if job.entry.kind is Kind.DIR or job.was_directory:
                     self.outcomes.attempt(job, self._check_directory)
+            directories = [job for job in self.outcomes.in_order() if job.entry.kind is Kind.DIR]
+            self._new_directories.select(directories if self._order.has_only_links else ())
             jobs = self._supply_all()
             with self._batch.exchanging(), contextlib.closing(self._late_writers):
                 self._change_names(jobs)
@@ -225,8 +227,7 @@ class Applier:
         with contextlib.closing(self._hidden):
             directories = [job for job in jobs if job.entry.kind is Kind.DIR]
             with contextlib.closing(self._new_directories):
-                if not self._order.needed:
-                    self._new_directories.fill([job for job in directories if job.status is None])
+                self._new_directories.fill()
                 self.outcomes.each(directories, self.make_directory)
             self._take_steps()
 
@@ -275,7 +276,8 @@ class Applier:
         reported = (path for path in self._reported.keys() & paths if not self._reported[path][1].deleted)
         gone = set(filter(self._directories.is_gone, reported))
         self._order = StepPlan(entries.exceptions)
-        ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
+        concerned = entries.exceptions if self._order.has_only_links else entries
+        ordered = {entry.path for entry in concerned if self._order.concerns(entry)}
         rewritten, known_paths = list[Job](), set(rows)
         if has_packed_rows(entries, rows):
             compared = self._take_same_state(compare_with_rows(entries, rows), rows)
@@ -400,6 +402,8 @@ class Applier:
         if job.status is not None and kind_of(job.status) is Kind.DIR:
             self._written.needs_full_sync |= job.before is None
             self._commit_directories.narrow(job)
+            return
+        if self._new_directories.has_arrived(job):
             return
         if self._hidden.hides(job):
             self._hidden.make(job, self._written.enter)
@@ -579,6 +583,7 @@ class Applier:
         """Those of the entries that are in place, with their signatures."""
         self._writes.settle()
         records, unusual = self._new_files.records(self._directories)
+        self._records += self._new_directories.records
         for job in unusual + self._ended:
             self.record(job)
         self._refresh()
@@ -629,6 +634,9 @@ def _unseen_version(known: Entry, entry: Entry) -> bool:
     return known.version.compare(entry.version) in (Order.AFTER, Order.CONCURRENT) and not known.same_state(entry)
 
 
-def _standing(ended: list[Job], new_files: NewFiles, new_rights: NewRights) -> set[TreePath]:
+def _standing(
+    ended: list[Job], new_files: NewFiles, new_rights: NewRights, new_directories: NewDirectories
+) -> set[TreePath]:
     """The paths that a commit has put in place so far."""
-    return {job.path for job in ended if not job.entry.deleted}.union(new_files.paths(), new_rights.paths)
+    inner = (entry.path for entry, _ in new_directories.records)
+    return {job.path for job in ended if not job.entry.deleted}.union(new_files.paths(), new_rights.paths, inner)

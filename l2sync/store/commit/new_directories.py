@@ -1,77 +1,171 @@
-"""Fills the new directories of a large commit in the staging area, and then gives them their names (decision 144).
+"""Completes each new subtree of a commit in the staging area, and reveals it by one rename (decisions 144 and 168).
 
-No user can reach their files before the signatures are read. So these need no watch, and no scan.
+No user can reach it before its signatures are read. So it needs no scan, and what is in it needs no job.
 """
 
 from __future__ import annotations
 
 import os
-import shutil
+from collections import defaultdict
+from collections.abc import Collection, Mapping
 from contextlib import suppress
+from dataclasses import dataclass, field
 
-from l2sync.modtree import TreePath, name
-from l2sync.store.fs import selinux
+from l2sync.modtree import Entry, Kind, TreePath, ancestors, directories_above, name, parent
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.file_handle import make
+from l2sync.store.fs.file_handle import give_open
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, rename_beneath
+from l2sync.store.fs.stat import owner_of, signature
 from l2sync.store.fs.timestamp_granularity import current_tick, wait_for_next_tick
-from l2sync.store.fs.transit import HIDDEN
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.watch.watcher import OwnArrivals
 
 from .job import Job
 from .new_files import NewFiles
+from .outcomes import Outcomes
+
+
+@dataclass(slots=True)
+class _Subtree:
+    """``directories``: the top first, each after the one above it. ``links``: with their former staged names."""
+
+    directories: list[Job] = field(default_factory=list)
+    statuses: dict[TreePath, os.stat_result] = field(default_factory=dict)
+    links: list[tuple[Job, bytes]] = field(default_factory=list)
 
 
 class NewDirectories:
     """The directories of one commit whose paths are free. One that meets anything unusual is left to its job."""
 
-    def __init__(self, batch: StagedBatch, directories: Directories, files: NewFiles, arrivals: OwnArrivals) -> None:
+    def __init__(
+        self, batch: StagedBatch, directories: Directories, files: NewFiles, arrivals: OwnArrivals, outcomes: Outcomes
+    ) -> None:
         self._batch, self._directories, self._files, self._arrivals = batch, directories, files, arrivals
-        self._staged: dict[TreePath, bytes] = {}
-        """The names of those in the staging area."""
-        self._filled: dict[TreePath, os.stat_result] = {}
+        self._outcomes = outcomes
+        self._subtrees: dict[TreePath, _Subtree] = {}
+        """Those in the staging area, by their tops."""
+        self._arrived: dict[TreePath, os.stat_result] = {}
+        """The directories that have come with their tops, and still have their jobs."""
+        self.records: list[tuple[Entry, bytes]] = []
+        """The others, with their signatures."""
 
-    def fill(self, jobs: list[Job]) -> None:
-        """Make the directories of these jobs with their attributes, and move their new files into them."""
-        if not (jobs and self._files.is_bulk) or selinux.policy is not None:  # a file's label follows from its place
+    def select(self, jobs: Collection[Job]) -> None:
+        """Take those of these jobs that make directories with content. All other staged files get their flat names."""
+        staged = self._batch.directories
+        used = directories_above({job.path for job in self._outcomes.jobs.values()}) | self._files.directories
+        usual = {job.path: job for job in jobs if _is_usual(job)} if self._batch.stages_directories else {}
+        if not (staged.names or used.intersection(usual)):
             return
-        with self._files.moving_in(job.path for job in jobs):
-            for job in jobs:
-                with suppress(Exception):  # the job meets the same error, and confines it (decision 52)
-                    self._fill(job)
+        unusual = {staged.top_of(path) for path in staged.names.keys() - usual.keys()}
+        left = {path for path in staged.names if staged.top_of(path) in unusual} if unusual else set()
+        self._batch.flatten(self._batch.files.keys() - self._files.outside(left))
+        staged.make(path for path in usual if path not in left and parent(path) not in left)
+        subtrees = defaultdict[TreePath, _Subtree](_Subtree)
+        for path, job in usual.items():
+            if path in staged.names and path not in left:
+                subtrees[staged.top_of(path)].directories.append(job)
+        self._subtrees = dict(subtrees)
+
+    def fill(self) -> None:
+        """Move the other new files and the links into the directories, and give those their attributes."""
+        if not self._subtrees:
+            return
+        with self._files.moving_in(job.path for one in self._subtrees.values() for job in one.directories):
+            for top, subtree in list(self._subtrees.items()):
+                try:
+                    self._fill(subtree)
+                except OSError, ValueError, OverflowError:  # its job meets the same error, and confines it
+                    self._give_up(top)
         if not self._batch.beneath.home.fine_times:
             wait_for_next_tick(current_tick())  # else a user's write could leave a signature as it is
 
-    def _fill(self, job: Job) -> None:
-        staged = self._staged[job.path] = HIDDEN + self._batch.fresh_name()
-        made = make(job.entry, staged, self._batch.fd, self._batch.beneath.home.xattrs)
-        with opened(os.open(staged, DIRECTORY, dir_fd=self._batch.fd)) as fd:
-            self._files.move_in(job.path, fd)
-        self._filled[job.path] = made
+    def _fill(self, subtree: _Subtree) -> None:
+        staged, xattrs = self._batch.directories, self._batch.beneath.home.xattrs
+        for job in subtree.directories:
+            self._files.move_in(job.path)
+        for link in self._links_in(subtree) if len(self._subtrees) == 1 else ():
+            assert link.staged is not None, "all jobs are supplied"
+            os.rename(link.staged, staged.name_of(link.path), src_dir_fd=staged.area, dst_dir_fd=staged.area)
+            subtree.links.append((link, link.staged))
+        for job in reversed(subtree.directories):
+            with opened(os.open(staged.names[job.path], DIRECTORY, dir_fd=staged.area)) as fd:
+                self._files.sign(job.path, fd)
+                give_open(job.entry, fd, xattrs)
+                subtree.statuses[job.path] = os.fstat(fd)
+
+    def _links_in(self, subtree: _Subtree) -> list[Job]:
+        """The commit's links, if all that they may follow appears together with them."""
+        inside, result = {job.path for job in subtree.directories}, self._outcomes.result
+        directories = inside.union(ancestors(subtree.directories[0].path))
+        others = [job for path, job in self._outcomes.jobs.items() if path not in directories]
+        if result.failed or result.changed or self._outcomes.lacks_file or not self._files.are_all_in(inside):
+            return []
+        are_links = (one.entry.kind is Kind.LINK and not one.entry.link_group and one.staged for one in others)
+        return others if all(are_links) and inside.issuperset(parent(one.path) for one in others) else []
 
     def place(self, job: Job, directory: Checked) -> bool:
-        """Give a job's directory its name in the one above. Returns False if the job has to make one."""
-        if (made := self._filled.pop(job.path, None)) is None:
+        """Give a top its name in the directory above. Returns False if the job has to make a directory."""
+        if (subtree := self._subtrees.get(job.path)) is None:
             return False
-        staged, area = self._staged[job.path], self._batch.fd
-        self._arrivals.expect_directory(job.path, staged, area)
+        staged = self._batch.directories
+        self._arrivals.expect_subtree({one.path: staged.names[one.path] for one in subtree.directories}, staged.area)
         try:
-            rename_beneath(staged, area, name(job.path), directory, RENAME_NOREPLACE)
+            rename_beneath(staged.names[job.path], staged.area, name(job.path), directory, RENAME_NOREPLACE)
         except OSError:
+            self._give_up(job.path)
             return False
-        job.staged, job.made = self._staged.pop(job.path), True
-        self._directories.hold(job.path, made)
-        self._files.note_arrived(job.path)
+        del self._subtrees[job.path]
+        job.staged, job.made = staged.names[job.path], True
+        self._directories.hold(job.path, subtree.statuses.pop(job.path))
+        with suppress(OSError):  # while it is open, no other directory gets its inode number
+            self._directories.get(job.path)
+        for one in subtree.directories:
+            self._files.note_arrived(one.path)
+        for link, _ in subtree.links:
+            self._outcomes.ended.append(self._outcomes.jobs.pop(link.path))
+        if subtree.statuses:
+            self._end_inner_jobs(job.path, subtree.statuses)
         return True
 
+    def _end_inner_jobs(self, top: TreePath, statuses: Mapping[TreePath, os.stat_result]) -> None:
+        """A directory keeps its job if more is to be put below it, or the file system has given it other attributes."""
+        jobs, xattrs = self._outcomes.jobs, self._batch.beneath.home.xattrs
+        unfinished = {path for path in jobs if path not in statuses and path.startswith(top + b"/")}
+        for path, status in statuses.items():
+            entry = xattrs.shown(jobs[path].entry)
+            if (*owner_of(status), status.st_mtime_ns) != (entry.mode, entry.uid, entry.gid, entry.mtime_ns):
+                unfinished.add(path)
+        unfinished |= self._files.directories & statuses.keys()
+        unfinished |= directories_above(unfinished)
+        for path, status in statuses.items():
+            if path in unfinished:
+                self._arrived[path] = status
+            else:
+                self.records.append((jobs.pop(path).entry, signature(status)))
+
+    def has_arrived(self, job: Job) -> bool:
+        """Whether a job's directory has come with its top. The job is then as if it had made it."""
+        if (status := self._arrived.pop(job.path, None)) is not None:
+            job.staged, job.made = self._batch.directories.names[job.path], True
+            self._directories.hold(job.path, status)
+        return status is not None
+
+    def _give_up(self, top: TreePath) -> None:
+        subtree, staged = self._subtrees.pop(top), self._batch.directories
+        for link, former in subtree.links:
+            with suppress(OSError):  # its job fails
+                os.rename(staged.name_of(link.path), former, src_dir_fd=staged.area, dst_dir_fd=staged.area)
+        self._files.move_out([job.path for job in subtree.directories])
+
     def close(self) -> None:
-        """Remove the directories that got no name. Their files are staged as before."""
-        for path, staged in self._staged.items():
-            with suppress(OSError), opened(os.open(staged, DIRECTORY, dir_fd=self._batch.fd)) as fd:
-                self._files.move_out(path, fd)
-            with suppress(OSError):
-                shutil.rmtree(staged, ignore_errors=True, dir_fd=self._batch.fd)
-        self._staged.clear()
+        """Remove the directories that got no name. Their files have their flat names again."""
+        for top in list(self._subtrees):
+            self._give_up(top)
+        self._batch.directories.remove()
+
+
+def _is_usual(job: Job) -> bool:
+    """Without root's rights, nothing could be moved out of a read-only directory."""
+    return job.status is None and (job.entry.mode & 0o700 == 0o700 or not os.geteuid())

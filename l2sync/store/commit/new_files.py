@@ -6,7 +6,8 @@ The system calls, and their order for each file, are those of a `Job`. A file th
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Container, Iterable, Iterator
+import os
+from collections.abc import Callable, Container, Iterable, Iterator, Set
 from itertools import compress, islice
 from operator import itemgetter
 
@@ -15,7 +16,9 @@ from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
 from l2sync.native import lstat_signatures, read_signatures, rename_files
 from l2sync.native.batch_loops import by_directory
 from l2sync.store.fs import selinux
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import has_attributes
 from l2sync.store.ignore.ignore_file import FILE as IGNORE_FILE
 from l2sync.store.staging.checked_directories import Checked
@@ -74,24 +77,52 @@ class NewFiles:
         is_aside = self._batch.beneath.copies_aside and has_copy_name(item.path)
         return file.entry == item and not (item.link_group or item.xattrs or is_aside)
 
+    @property
+    def directories(self) -> set[TreePath]:
+        """Those for which files are waiting."""
+        return {above for above, files in self._waiting.items() if files}
+
+    def outside(self, directories: Container[TreePath]) -> set[TreePath]:
+        """The paths of the waiting files in all other directories."""
+        groups = (files.values() for above, files in self._waiting.items() if above not in directories)
+        return {file.path for files in groups for _, file in files}
+
     def moving_in(self, directories: Iterable[TreePath]) -> contextlib.AbstractContextManager[None]:
         """A block for `move_in`. fanotify would report those moves by the paths that the directories get later."""
-        return self._arrivals.expecting({path: set(self._waiting.get(path, ())) for path in directories}, self._paths)
+        names = {path: self._flat(path) for path in directories}
+        paths = (self._waiting[path][child][1].path for path, some in names.items() for child in some)
+        return self._arrivals.expecting({path: set(some) for path, some in names.items() if some}, paths)
 
-    def move_in(self, directory: TreePath, fd: int) -> None:
-        """Move a new directory's files into it while no user can reach it. `note_arrived` or `move_out` follows."""
-        if files := self._waiting.get(directory):
-            moved = rename_files(self._batch.fd, fd, [(file.name, child) for child, (_, file) in files.items()])
-            names = list(compress(files, moved))
+    def _flat(self, directory: TreePath) -> list[bytes]:
+        return [child for child, (_, file) in self._waiting.get(directory, {}).items() if b"/" not in file.name]
+
+    def move_in(self, directory: TreePath) -> None:
+        """Give a staged directory those of its files that have flat names. Raises OSError."""
+        area, staged = self._batch.fd, self._batch.directories
+        if names := self._flat(directory):
+            files = [self._waiting[directory][child][1] for child in names]
+            with opened(os.open(staged.names[directory], DIRECTORY, dir_fd=area)) as fd:
+                moved = rename_files(area, fd, [(file.name, child) for file, child in zip(files, names, strict=True)])
+            for file in compress(files, moved):
+                file.name = staged.name_of(file.path)
+
+    def are_all_in(self, directories: Set[TreePath]) -> bool:
+        """Whether all waiting files are in these staged directories."""
+        return self.directories <= directories and not any(map(self._flat, self._waiting))
+
+    def sign(self, directory: TreePath, fd: int) -> None:
+        """Read the signatures of a staged directory's files. `note_arrived` or `move_out` follows."""
+        if names := [child for child, (_, file) in self._waiting.get(directory, {}).items() if b"/" in file.name]:
             self._signatures[directory] = dict(zip(names, lstat_signatures(fd, names), strict=True))
 
-    def move_out(self, directory: TreePath, fd: int) -> None:
-        """Undo `move_in`. A file that can't be moved back fails in `place`."""
-        names = [(child, self._waiting[directory][child][1].name) for child in self._signatures.pop(directory, ())]
-        rename_files(fd, self._batch.fd, names)
+    def move_out(self, directories: Iterable[TreePath]) -> None:
+        """Give the files of staged directories flat names. A file that can't be moved fails in `place`."""
+        for directory in directories:
+            self._signatures.pop(directory, None)
+            self._batch.flatten([file.path for _, file in self._waiting.get(directory, {}).values()])
 
     def note_arrived(self, directory: TreePath) -> None:
-        """A directory has got its name, and with it the files of `move_in`."""
+        """A staged directory has got its place, and with it its files."""
         if signatures := self._signatures.pop(directory, None):
             self._signed += zip(map(self._waiting[directory].pop, signatures), signatures.values(), strict=True)
 

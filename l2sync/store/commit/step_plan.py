@@ -38,6 +38,8 @@ class StepPlan:
         pointers = [entry for entry in entries if entry.is_pointer and entry.path != ROOT]
         self.needed = bool(pointers)
         """Whether the commit has a pointer."""
+        self.has_only_links = all(entry.kind is Kind.LINK for entry in pointers)
+        """Whether it has no other pointers. Then none concerns a new directory."""
         self._renamed = {entry.path for entry in pointers if entry.kind is Kind.DIR}
         self._tops: dict[TreePath, TreePath | None] = {ROOT: None}
         """For a directory: the topmost renamed directory at or above it."""

@@ -7,12 +7,13 @@ import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 from functools import partial
+from itertools import groupby
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 from l2sync.native import Buffer, write_files
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.libc import is_fuse
-from l2sync.store.fs.openat import sync_file_system
+from l2sync.store.fs.openat import DIRECTORY, sync_file_system
 
 from .io_threads import IoThreads
 
@@ -22,7 +23,7 @@ LARGE = 1 << 20
 """From so many bytes on, a sync takes longer than handing it to another thread."""
 
 NewFile: TypeAlias = tuple[bytes, int, int, int, int, Buffer]
-"""An item of `write_files`."""
+"""An item of `write_files`, but its name may be a relative path."""
 Written: TypeAlias = int | Buffer
 """The inode of a file that was written; else its content."""
 _Tag = TypeVar("_Tag")
@@ -122,7 +123,17 @@ def sync_overlapped(sync: Callable[[], None], threads: IoThreads) -> None:
 
 
 def _write(area: int, files: list[NewFile]) -> list[Written]:
-    return [file[-1] if inode is None else inode for file, inode in zip(files, write_files(area, files), strict=True)]
+    inodes = list[int | None]()
+    for above, group in groupby(files, lambda file: file[0].rpartition(b"/")[0]):
+        some = list(group)
+        inodes += _write_below(area, above, some) if above else write_files(area, some)
+    return [file[-1] if inode is None else inode for file, inode in zip(files, inodes, strict=True)]
+
+
+def _write_below(area: int, above: bytes, files: list[NewFile]) -> list[int | None]:
+    with contextlib.suppress(OSError), opened(os.open(above, DIRECTORY, dir_fd=area)) as fd:
+        return write_files(fd, [(file[0][len(above) + 1 :], *file[1:]) for file in files])
+    return [None] * len(files)
 
 
 def _sync(files: Sequence[tuple[int, bytes]], after: Sequence[Future[Any]]) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import struct
-from collections.abc import Callable, Container, Generator, Iterable, Iterator
+from collections.abc import Callable, Container, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import accumulate, compress, groupby
 from typing import TypeVar
@@ -31,7 +31,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.reflink import shares_blocks
 from l2sync.store.fs.small_files import read_small_files
 from l2sync.store.fs.stat import same_content
-from l2sync.store.index.index import Index, Place, compare_with_rows, has_packed_rows
+from l2sync.store.index.index import Index, Place, Row, compare_with_rows, has_packed_rows
 from l2sync.store.root.root_guard import pausing
 
 from .free_space import Reservations
@@ -88,7 +88,9 @@ class Preparation:
         commit that waits for its sync. Their rows are outdated, and a power failure may put their spares back.
         """
         numbers = self._batch.numbers = {chunk.hash: number for number, chunk in enumerate(chunks)}
-        needing = self._needing_content(entries, syncing)
+        rows = self._index.rows(entries.without(syncing).paths)
+        needing = self._needing_content(entries, rows)
+        self._stage_directories(entries, rows)
         self._failed.update(self._reserve(needing))
         needing = needing.without(self._failed)
         for entry in (*needing.exceptions, *self._batch.expect_packed(needing.packed(), numbers)):
@@ -158,9 +160,19 @@ class Preparation:
             found.update(self._reservations.reserve(self._batch, area, some))
         return found
 
-    def _needing_content(self, entries: PackedEntries, outdated: Container[TreePath]) -> PackedEntries:
+    def _stage_directories(self, entries: PackedEntries, rows: Mapping[TreePath, Row]) -> None:
+        """Make the new directories, so that small files are written under their final names.
+
+        Only root can move a file out of any directory again.
+        """
+        if self._batch.stages_directories and len(entries) >= MIN_CHUNKS and not os.geteuid():
+            made = (entry.path for entry in entries.exceptions if entry.kind is Kind.DIR and not entry.is_pointer)
+            self._batch.directories.make(
+                sorted(path for path in made if path and not (path in rows and rows[path].alive))
+            )
+
+    def _needing_content(self, entries: PackedEntries, rows: dict[TreePath, Row]) -> PackedEntries:
         """The files to stage: their content is needed, and neither at their path nor in a file that the batch frees."""
-        rows = self._index.rows(entries.without(outdated).paths)
         if has_packed_rows(entries, rows):
             entries = self._without_standing(compare_with_rows(entries, rows))
         leaving, staying, replaced, file = set[bytes](), set[TreePath](), set[TreePath](), Kind.FILE

@@ -8,7 +8,7 @@ import os
 import secrets
 from binascii import hexlify
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import takewhile
 from typing import TypeAlias
@@ -17,7 +17,7 @@ from l2sync.modtree import CHUNK_RECORD, SHORTEST_CHUNK, Entry, TreePath
 from l2sync.modtree.codec import packed_attributes
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
 from l2sync.native.batch_loops import hash_each
-from l2sync.store.fs import marks
+from l2sync.store.fs import marks, selinux
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
 from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback
@@ -33,6 +33,7 @@ from l2sync.store.staging.aside import bring_aside
 
 from .io_threads import IoThreads
 from .pending_io import NewFile, PendingIo
+from .staged_directories import StagedDirectories
 from .swap import STRAY
 
 FILE_OVERHEAD = 8192
@@ -61,6 +62,7 @@ class StagedFile:
         self.area = area
         """Descriptor of its directory, which is on the file system of the file's path."""
         self.name = name
+        """Relative to ``area``. It has slashes if the file is in one of the `StagedDirectories`; else it is flat."""
         self.left = left
         self.made = False
         self.inode = 0
@@ -99,6 +101,8 @@ class StagedBatch:
         """
         self.beneath = beneath
         self.fd = _area(beneath.home, self.label.encode())
+        self.directories = StagedDirectories(self.fd, self.label)
+        """Its own, or those of the first part of its unit."""
         self._nested: dict[TreePath, tuple[int, int]] = {}
         """For each mounted file system, by its mount point: its device, and the batch's directory in it."""
         self._left: list[tuple[TreePath, int]] = []
@@ -134,6 +138,42 @@ class StagedBatch:
         self._count = 0
         self._exchanging = False
         self._is_bare: bool | None = None
+
+    @property
+    def stages_directories(self) -> bool:
+        """Whether a directory may be filled here. SELinux labels a file by its place; a long tick hides a change."""
+        return self.beneath.plain and not self.beneath.long_tick and selinux.policy is None
+
+    def flatten(self, paths: Iterable[TreePath]) -> None:
+        """Move those of these files that are in staged directories to their flat names. One that can't is broken."""
+        nested = [file for path in paths if (file := self.files.get(path)) is not None and b"/" in file.name]
+        if nested:
+            self.io.wait()
+        for file, flat in zip(nested, staged_names([file.path for file in nested]), strict=True):
+            if (fd := self._open.pop(file.name, None)) is not None:
+                self._open[flat] = fd
+            with contextlib.suppress(OSError):  # it is not written yet, or its commit fails
+                os.rename(file.name, flat, src_dir_fd=self.fd, dst_dir_fd=self.fd)
+                self.io.completed(self.fd, flat, file.size)
+            file.name = flat
+
+    def absorb(self, later: StagedBatch) -> None:
+        """Take over the files of a complete batch, in place of those with the same paths. Raises OSError."""
+        later.sync()
+        for path in later.files.keys() & self.files.keys():
+            self.give_up(path, "")
+        for path in later.files.keys() & self.broken.keys():
+            del self.broken[path]
+        for path, file in later.files.items():
+            if b"/" not in file.name:
+                flat = staged_name(path)
+                os.rename(file.name, flat, src_dir_fd=file.area, dst_dir_fd=self.fd)
+                file.name = flat
+            file.area, self.files[path] = self.fd, file
+            self.by_content.setdefault(file.chunks, []).append(file)
+        later.files = {}
+        self.broken |= later.broken
+        self.received |= later.received
 
     def at(self, path: TreePath) -> int:
         """Descriptor of the batch's directory on the file system of ``path``. Raises OSError."""
@@ -198,7 +238,9 @@ class StagedBatch:
     def expect_packed(self, files: PackedEntries, numbers: dict[bytes, int]) -> PackedEntries:
         """As `expect` for packed entries. Returns those that it leaves to that: empty ones, and those that may fail."""
         chunk_numbers = [numbers.get(chunks[:-4]) for chunks in files.chunks] if self.beneath.plain else []
-        names, area = staged_names(files.paths), self.fd
+        final, area = self.directories.claim(files.paths), self.fd
+        flat = iter(staged_names([path for path, name in zip(files.paths, final, strict=True) if name is None]))
+        names = [name or next(flat) for name in final]
         rows = zip(files.items, files.paths, files.sizes, files.chunks, names, chunk_numbers, strict=False)
         for item, path, size, chunks, name, number in rows:
             if number is not None:
@@ -327,7 +369,8 @@ class StagedBatch:
         """Give up a file: its chunks are no longer missing, and its space is freed."""
         file = self.files.pop(path)
         self.broken[path] = reason
-        self.by_content[file.entry.chunks].remove(file)
+        with contextlib.suppress(KeyError, ValueError):  # an empty file may not be listed
+            self.by_content[file.chunks].remove(file)
         for number, places in list(self._places.items()):
             places[:] = [place for place in places if place[0] is not file]
             if not places:
@@ -365,8 +408,11 @@ class StagedBatch:
     def close(self, keep: bool = False) -> None:
         """Close the batch, and remove its files. ``keep``: leave the files on disk for another batch."""
         self.io.wait()
+        self.flatten(self.files if keep else ())
         while self._open:
             os.close(self._open.popitem()[1])
+        if self.directories.area == self.fd:
+            self.directories.remove()
         self.has_strays = not _clear(self.fd, self.label, self.beneath.home, keep)
         os.close(self.fd)
         systems = {system.top: system for system in self.beneath.systems}

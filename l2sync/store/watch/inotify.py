@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -75,6 +75,8 @@ class InotifyWatcher(Watcher):
         """The old paths of renames whose second event has not come, by cookie."""
         self._expected: dict[int, TreePath] = {}
         """The paths that staged directories are to get, by watch descriptor. None of their events has been dropped."""
+        self._subtrees: dict[int, list[int]] = {}
+        """Their watch descriptors, by that of the top with which they are renamed."""
         self._paths: dict[int, TreePath] = {}
         self._numbers: dict[TreePath, int] = {}
         self._below: dict[TreePath, set[TreePath]] = {}
@@ -140,6 +142,7 @@ class InotifyWatcher(Watcher):
     def _take(self, event: Event, own: OwnEvents) -> None:
         mask, number, cookie, child = event
         if (directory := self._paths.get(number)) is None:
+            self._subtrees.pop(number, None)
             if self._expected.pop(number, None) is not None:
                 with suppress(OSError):
                     self._inotify.rm_watch(number)
@@ -167,18 +170,25 @@ class InotifyWatcher(Watcher):
             elif not mask & _ATTRIB:
                 self._writing.discard(path)
 
-    def _expect_directory(self, path: TreePath, staged: bytes, area: int) -> None:
+    def _expect_subtree(self, staged: Mapping[TreePath, bytes], area: int) -> None:
         with self._closing, suppress(OSError):
-            if not (self._closed or self._ignored(path)):
-                self._expected[self._inotify.add_watch(b"/proc/self/fd/%d/%b" % (area, staged), _STAGED)] = path
+            if self._closed or any(map(self._ignored, staged)):
+                return
+            numbers = list[int]()
+            for path, name in staged.items():
+                numbers.append(self._inotify.add_watch(b"/proc/self/fd/%d/%b" % (area, name), _STAGED))
+                self._expected[numbers[-1]] = path
+            self._subtrees[numbers[0]] = numbers
 
     def _adopt(self, path: TreePath) -> bool:
-        """Whether a path has the directory that was expected there. If so, its events count from now on."""
+        """Whether a path has the subtree that was expected there. If so, its events count from now on."""
         if not self._expected or self._ignored(path):
             return False
         with suppress(OSError), opened(self._beneath.open(path, DIRECTORY)) as fd:
-            number = self._inotify.add_watch(b"/proc/self/fd/%d" % fd, _MASK)
-            return self._expected.get(number) == path and self._register(path, number)
+            top = self._inotify.add_watch(b"/proc/self/fd/%d" % fd, _MASK)
+            numbers = self._subtrees.pop(top, None)
+            if numbers and self._expected.get(top) == path and all(number in self._expected for number in numbers):
+                return all([self._register(self._expected[number], number) for number in numbers])  # noqa: C419
         return False
 
     def _take_name(self, mask: int, cookie: int, path: TreePath) -> None:

@@ -191,8 +191,8 @@ class Watcher(ABC):
         """Handle one event. ``own``: see `OwnArrivals`. A dropped move only alters its directory."""
         raise NotImplementedError
 
-    def _expect_directory(self, path: TreePath, staged: bytes, area: int) -> None:  # noqa: B027
-        """See `OwnArrivals.expect_directory`. In the tree's thread. By default, it is reported as any other."""
+    def _expect_subtree(self, staged: Mapping[TreePath, bytes], area: int) -> None:  # noqa: B027
+        """See `OwnArrivals.expect_subtree`. In the tree's thread. By default, it is reported as any other."""
 
     def _collect(self, arrived: bool = False) -> None:
         """Move the kernel's events to `_held`. ``arrived``: end `_arriving` with them. Any thread. Raises OSError."""
@@ -283,10 +283,13 @@ class OwnArrivals:
         self.unconfirmed: set[TreePath] = set()
         """Paths that are owed a scan: an arrival may have been dropped, and the index has no signature for it."""
 
-    def expect_directory(self, path: TreePath, staged: bytes, area: int) -> None:
-        """Call it before a child of an open staging directory gets a free path, so that it need not be listed there."""
+    def expect_subtree(self, staged: Mapping[TreePath, bytes], area: int) -> None:
+        """Call it before a staged directory gets a free path, so that it need not be listed there.
+
+        ``staged``: it, and then all directories in it, with their paths relative to ``area``.
+        """
         if (watcher := self.watcher) is not None:
-            watcher._expect_directory(path, staged, area)  # noqa: SLF001
+            watcher._expect_subtree(staged, area)  # noqa: SLF001
 
     @contextmanager
     def expecting(

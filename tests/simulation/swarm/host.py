@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from l2sync.frames import Keyring
 from l2sync.modtree import ModTree, TreePath, as_written, parent
 from l2sync.node import Node, api
-from l2sync.node.api.effects import RecordLastFinal
+from l2sync.node.api.effects import MergeStaged, RecordLastFinal, StageWith
 from tests.rig.frame_filter import Ear
 
 from .applying import commit
@@ -287,7 +287,9 @@ class Host:
                 self.give_back(paths)
                 self.post(lambda: store.scan(paths), None)
                 self.post(lambda: self._gave_back(token, paths), api.GaveBack(name, token, paths))
-            case api.KeepDeleted():
+            case MergeStaged(_, key, later):
+                self.post(lambda: store.merge(key, later), None)
+            case api.KeepDeleted() | StageWith():
                 pass
             case api.Rescan(_, paths):
                 self.post(lambda: store.scan(paths), None)

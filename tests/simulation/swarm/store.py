@@ -283,6 +283,17 @@ class Store:
         self._end(key, keep=key in self.staged and self.staged[key].received)
         return None
 
+    def merge(self, key: api.BatchKey, later: tuple[api.BatchKey, ...]) -> Steps:
+        for other in later:
+            yield
+            if key in self.staged and other in self.staged:
+                first, part = self.staged[key], self.staged[other]
+                first.entries |= part.entries
+                first.files |= {path: inode for path, inode in part.files.items() if part.complete(path)}
+                first.received |= part.received
+            self._end(other, keep=False)
+        return None
+
     def read_chunks(self, key: api.BatchKey, reads: tuple[api.ChunkRead, ...]) -> Steps:
         yield
         return api.ChunksRead(self.name, key, tuple((read.index, self._read(read)) for read in reads))

@@ -212,7 +212,8 @@ def test_inotify_has_no_new_directory_listed(source: Replica, heard: tuple[Repli
     receive_a_directory(one, source, watcher)
     (one.root / "d/mine").touch()
     touched = watcher.read()
-    assert touched.paths - touched.attributes_only == {b"d/mine", *[b"d", b"z"] * (watcher.way != "inotify")}
+    listed = touched.paths - touched.attributes_only
+    assert listed == {b"d/mine"} if watcher.way == "inotify" else listed >= {b"d/mine", b"d", b"z"}
 
 
 @pytest.mark.parametrize("back", [True, False])

@@ -14,6 +14,7 @@ import pytest
 import trio
 
 from l2sync.modtree import Kind, Observation, TreePath, to_entry
+from l2sync.modtree.moves import with_moves_split
 from l2sync.node import api
 from l2sync.store import Touched
 from l2sync.store.scan import incremental_scan
@@ -40,11 +41,12 @@ def swap(link: Path, target: str) -> None:
 
 def positions(t: WatchedTree) -> dict[str, int]:
     """For each path, when the node got its last state."""
-    return {one.path.decode(): at for at, one in enumerate(t.observed())}
+    return {one.path.decode(): at for at, one in enumerate(with_moves_split(t.observed())[0])}
 
 
 def renamed(t: WatchedTree) -> set[str]:
-    return {path.decode() for event in t.of(api.Observed) for path in event.renamed}
+    marked = (event.renamed | with_moves_split(event.observations)[1] for event in t.of(api.Observed))
+    return {path.decode() for paths in marked for path in paths}
 
 
 def at_next_scan(t: WatchedTree, monkeypatch: pytest.MonkeyPatch, before: Callable[[], object]) -> None:

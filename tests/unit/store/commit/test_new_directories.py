@@ -1,4 +1,4 @@
-"""A large commit fills its new directories in the staging area. Whatever stops one there, no file is lost or left."""
+"""A commit fills its new directories in the staging area. Whatever stops one there, no file is lost or left."""
 
 import errno
 import os
@@ -11,6 +11,7 @@ from l2sync.store.commit import new_directories
 from l2sync.store.commit.new_files import MIN_ENTRIES
 from l2sync.store.fs.timestamp_granularity import current_tick
 from l2sync.store.fs.tree_root import System
+from l2sync.store.tree_store import merge_staged, stage_with
 from tests.rig.replica import differences
 from tests.unit.store.commit.test_masked_writes import ACTS, once_after, shows
 from tests.unit.store.staging.test_strays import aside, kill, until_killed
@@ -37,7 +38,7 @@ def test_a_directory_appears_with_its_files(trees, monkeypatch):
     (a, b), listed = trees, set()
     once_after(monkeypatch, new_directories, "rename_beneath", lambda: listed.update(os.listdir(b.root / "above/d")))
     b.mirror(a)
-    assert listed == NAMES and not differences(a, b) and is_tidy(b)
+    assert listed == {*NAMES, "deep"} and not differences(a, b) and is_tidy(b)
     assert b.scan() == [] and not b.store.take_scan_result().refreshed
 
 
@@ -58,7 +59,7 @@ def test_with_a_coarse_clock_it_appears_in_a_later_tick(trees, monkeypatch):
     assert ticks[0] < ticks[1]
 
 
-@pytest.mark.parametrize("step", ["make", "rename_beneath"])
+@pytest.mark.parametrize("step", ["give_open", "rename_beneath"])
 def test_after_an_error_its_job_makes_it(trees, monkeypatch, step):
     def fail(*_):
         raise OSError(errno.EXDEV, "")
@@ -110,3 +111,60 @@ def test_its_files_are_missed_if_a_user_replaces_it_before_it_has_a_row(trees, m
     assert b"above/d" in b.mirror(a).changed
     b.take(b.store.look_at(paths)[0] if in_parts else b.store.scan(paths))
     assert b.scan() == []
+
+
+@pytest.fixture
+def parts(trees):
+    """Two staged batches of one unit. The second has more files for the first one's directories, and a newer one."""
+    a, b = trees
+    first, entries = b.stage(a, a.scan())
+    for name in NAMES:
+        (a.root / "above/d/deep" / name).write_text(f"deep {name}")
+    (a.root / "above/d/f0").write_text("newer")
+    (a.root / "above/d/empty").touch()
+    (a.root / "above/d/deep/link").symlink_to("f")
+    stage_with(b.store, (first[0], first[1] + 1), first)
+    second, more = b.stage(a, a.scan())
+    assert len(list(b.root.glob(".l2sync/staging/*/hidden*/deep/f*"))) == len(NAMES) + 1
+    return (first, entries), (second, more)
+
+
+def test_merged_parts_appear_together(trees, parts, monkeypatch):
+    (a, b), ((first, entries), (second, more)), listed = trees, parts, []
+    merge_staged(b.store, first, [second])
+    once_after(monkeypatch, new_directories, "rename_beneath", lambda: listed.extend((b.root / "above").rglob("*")))
+    assert not b.commit(first, {entry.path: entry for entry in entries + more}.values()).failed
+    assert len(listed) == len(list((a.root / "above").rglob("*")))
+    assert not differences(a, b) and is_tidy(b) and b.scan() == []
+
+
+def test_a_part_that_is_committed_alone_shows_nothing_of_the_next(trees, parts):
+    (a, b), (first, second) = trees, parts
+    assert not b.commit(*first).failed
+    assert os.listdir(b.root / "above/d/deep") == ["f"] and b.scan() == []
+    assert not b.commit(*second).failed
+    assert not differences(a, b) and is_tidy(b) and b.scan() == []
+
+
+@pytest.mark.parametrize("dropped", [0, 1])
+def test_the_content_of_dropped_parts_is_not_fetched_again(trees, parts, dropped):
+    _, b = trees
+    b.store.discard(parts[dropped][0])
+    b.store.discard(parts[1 - dropped][0])
+    b.prepare(parts[0][1] + [entry for entry in parts[1][1] if entry.path.startswith(b"above/d/deep/")])
+    assert not b.missing
+
+
+def test_a_staged_file_that_is_no_target_does_not_appear(trees):
+    a, b = trees
+    key, entries = b.stage(a, a.scan())
+    b.commit(key, [entry for entry in entries if entry.path != b"above/d/f3"])
+    assert set(os.listdir(b.root / "above/d")) == {*NAMES, "deep"} - {"f3"} and b.scan() == []
+
+
+def test_a_link_waits_for_a_file_that_lacks_its_content(trees):
+    a, b = trees
+    (a.root / "above/d/link").symlink_to("f0")
+    key, entries = b.prepare(a.scan())
+    assert b"above/d/f0" in b.commit(key, entries).changed
+    assert os.listdir(b.root / "above/d") == ["deep"]

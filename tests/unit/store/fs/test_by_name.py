@@ -38,7 +38,8 @@ NAMES_IN = {
     "transit": {"mkdir", "rmdir", "unlink", "rmtree", "rename_beneath"},  # a random name, judged when open; and in it
     "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area; removes what it has copied
     "new_files": {"rename_files"},  # from our own area, to free names only
-    "new_directories": {"rename_beneath", "rmtree"},  # the same; removes what has never left our own area
+    "new_directories": {"rename_beneath", "rename"},  # the same; and within our own area
+    "directory_move": {"rename_beneath"},  # to a free name, where it gives no right; judged before and after
     "old_files": {"take_files"},  # as swap
     "expendable": {"rmdir"},  # in directories whose owner could remove it himself
     "directories": {"rmdir"},  # takes what is empty only
@@ -50,7 +51,8 @@ NAMES_IN = {
     "hidden_directories": {"rename_beneath", "rmtree"},  # in our own area, under a name that no exchange has used
     "lease_probe": {"unlink"},  # a random name that it has just made
     # The rest is in the private directory, where nobody else has names.
-    "staging": {"mkdir", "unlink", "rmdir"},
+    "staging": {"mkdir", "unlink", "rmdir", "rename"},
+    "staged_directories": {"mkdir", "rmtree"},
     "late_writers": {"rename_beneath"},
     "pending_io": {"write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},

@@ -142,7 +142,7 @@ def test_what_an_error_ended_after_it_was_in_place_is_no_users_doing(
     with monkeypatch.context() as broken:
         broken.setattr(CommitDirectories, "finish", fail_with_eio)
         result = b.commit(key, entries)
-    assert result.failed.keys() == {b"new", b"new/deep"} | ({b"", b"d"} & result.failed.keys())
+    assert result.failed.keys() == {b"new"} | ({b"", b"d"} & result.failed.keys())
 
     assert b.scan() == []
     assert b.entries[TreePath(b"new")].author == "a"
