@@ -58,7 +58,7 @@ class OrderJudge:
         changed = {path for _, path, _ in new}
         for entry in (one for one in event.observations if one.path in changed):
             small = entry.kind is Kind.FILE and entry.size <= SMALL and not shared.tree.has_children(entry.path)
-            if small and shared.unsent.named.get(entry.path):
+            if small and shared.unsent.named.get(entry.path) and not shared.unsent.subtrees.holds(entry.path):
                 raise Violation(f"held up: {entry.path!r} waits at {host.name} behind {len(flying)} batches")
 
     def committed(self, host: Host, event: api.Committed) -> None:
