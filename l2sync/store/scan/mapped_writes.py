@@ -11,7 +11,7 @@ from collections.abc import Iterator, Set
 from contextlib import suppress
 from functools import partial
 
-from l2sync.modtree import ROOT, Kind, TreePath, name
+from l2sync.modtree import ROOT, Kind, TreePath, name, parent
 from l2sync.native.batch_loops import by_directory, inspect_small, read_files
 from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.open_directories import Directories
@@ -42,6 +42,8 @@ def flag_suspects(beneath: Beneath, index: Index, seen: ReportedPaths, suspects:
                 names = index.sharing(status.st_ino) if status.st_nlink > 1 and path not in found else {}
                 known |= {other: row.signature for other, row in names.items()}
                 found |= dict.fromkeys([path, *(other for other in names if other not in found)], signature(status))
+            elif path in known and signed_size(known[path]) and directories.is_gone(parent(path)):
+                found[path] = known[path]  # it may have moved with its directory, which then counts as unchanged
     index.set_signatures([(path, as_racy(sig)) for path, sig in found.items() if sig == known.get(path)])
     for path in seen.keys() & found.keys():
         if (reported := seen.packed[path])[0] == found[path]:
