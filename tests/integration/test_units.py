@@ -1,5 +1,6 @@
 """Real agents, and commands over a whole directory: what readers see, and what each file costs."""
 
+import mmap
 import os
 import shutil
 import signal
@@ -52,6 +53,9 @@ def made(cluster):
 
 def test_a_new_directory_is_complete_when_it_appears(made, place):
     (a, b), release = made.agents, build(place / "release")
+    (release / "a large file ends the first batch").write_bytes(bytes(range(256)) * (260 << 10))
+    os.link(release / "d1/s10/f500", release / "hard link")
+    os.setxattr(release / "d2/s20/f1000", "user.label", b"x")
     wanted = inodes(release).keys()
     made.start()
     made.flush()
@@ -100,6 +104,19 @@ def test_a_move_of_a_directory_that_differs_on_a_host_loses_nothing(made):
     assert counter(b, "moves_split") == 1
     assert inodes(b.tree / "moved").keys() == inodes(a.tree / "moved").keys()
     assert (b.tree / "site/d0/own.cache").read_text() == "only here"
+
+
+def test_a_write_through_a_mapping_on_tmpfs_moves_with_its_directory(made):
+    a, b = made.agents
+    build(a.tree / "site", 20)
+    made.start()
+    made.flush()
+    with a.stopped():
+        with open(a.tree / "site/d0/s0/f0", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+            mapping[:1] = mapping[1:2]  # after a read, a write changes no time stamp
+        (a.tree / "site").rename(a.tree / "moved")
+    made.flush()
+    assert (b.tree / "moved/d0/s0/f0").read_text().startswith("  ")
 
 
 def python_calls(agent):

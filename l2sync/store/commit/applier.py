@@ -227,7 +227,7 @@ class Applier:
         with contextlib.closing(self._hidden):
             directories = [job for job in jobs if job.entry.kind is Kind.DIR]
             with contextlib.closing(self._new_directories):
-                self._new_directories.fill()
+                self._new_directories.fill(self._links)
                 self.outcomes.each(directories, self.make_directory)
             self._take_steps()
 

@@ -7,33 +7,36 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Container, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from l2sync.modtree import Entry, Kind, TreePath, ancestors, directories_above, name, parent
+from l2sync.modtree import Entry, Kind, TreePath, ancestors, directories_above, has_copy_name, name, parent
+from l2sync.modtree.exclude_rules import IGNORE_FILE
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, rename_beneath
-from l2sync.store.fs.stat import owner_of, signature
+from l2sync.store.fs.stat import owner_of, same_attributes, signature
 from l2sync.store.fs.timestamp_granularity import current_tick, wait_for_next_tick
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.watch.watcher import OwnArrivals
 
 from .job import Job
+from .link_plan import LinkPlan
 from .new_files import NewFiles
 from .outcomes import Outcomes
 
 
 @dataclass(slots=True)
 class _Subtree:
-    """``directories``: the top first, each after the one above it. ``links``: with their former staged names."""
+    """``directories``: the top first, each after the one above it. ``others``: the jobs that were moved in."""
 
     directories: list[Job] = field(default_factory=list)
     statuses: dict[TreePath, os.stat_result] = field(default_factory=dict)
-    links: list[tuple[Job, bytes]] = field(default_factory=list)
+    others: list[Job] = field(default_factory=list)
+    records: list[tuple[Entry, bytes]] = field(default_factory=list)
 
 
 class NewDirectories:
@@ -49,7 +52,7 @@ class NewDirectories:
         self._arrived: dict[TreePath, os.stat_result] = {}
         """The directories that have come with their tops, and still have their jobs."""
         self.records: list[tuple[Entry, bytes]] = []
-        """The others, with their signatures."""
+        """The entries whose jobs have ended with the rename of a top, with their signatures."""
 
     def select(self, jobs: Collection[Job]) -> None:
         """Take those of these jobs that make directories with content. All other staged files get their flat names."""
@@ -68,42 +71,79 @@ class NewDirectories:
                 subtrees[staged.top_of(path)].directories.append(job)
         self._subtrees = dict(subtrees)
 
-    def fill(self) -> None:
-        """Move the other new files and the links into the directories, and give those their attributes."""
+    def fill(self, links: LinkPlan) -> None:
+        """Move all else that is staged for the directories into them, and give them their attributes."""
         if not self._subtrees:
             return
+        inner = self._inner_jobs(links)
         with self._files.moving_in(job.path for one in self._subtrees.values() for job in one.directories):
             for top, subtree in list(self._subtrees.items()):
                 try:
-                    self._fill(subtree)
+                    self._fill(subtree, inner[top], links)
                 except OSError, ValueError, OverflowError:  # its job meets the same error, and confines it
                     self._give_up(top)
         if not self._batch.beneath.home.fine_times:
             wait_for_next_tick(current_tick())  # else a user's write could leave a signature as it is
 
-    def _fill(self, subtree: _Subtree) -> None:
-        staged, xattrs = self._batch.directories, self._batch.beneath.home.xattrs
+    def _inner_jobs(self, links: LinkPlan) -> defaultdict[TreePath, list[Job]]:
+        """By top: the jobs below it that can be done in the staging area. A file's hard links go together."""
+        tops = {job.path: top for top, subtree in self._subtrees.items() for job in subtree.directories}
+        groups = defaultdict[bytes, list[Job]](list)
+        for job in self._outcomes.in_order():
+            if job.entry.kind is not Kind.DIR:
+                groups[b"/" + job.entry.link_group if job.entry.link_group else job.path].append(job)
+        found = defaultdict[TreePath, list[Job]](list)
+        for jobs in groups.values():
+            top, paths = tops.get(parent(jobs[0].path)), {job.path for job in jobs}
+            are_inside = all(tops.get(parent(job.path)) == top for job in jobs)
+            if top is not None and are_inside and all(self._is_private(job, links, paths) for job in jobs):
+                found[top] += sorted(jobs, key=links.follows)
+        return found
+
+    def _is_private(self, job: Job, links: LinkPlan, group: Container[TreePath]) -> bool:
+        """Whether a job makes a new path, for an inode that no user can reach. An ignore file needs its event."""
+        if job.before is not None or job.entry.deleted or has_copy_name(job.path) or name(job.path) == IGNORE_FILE:
+            return False
+        if links.follows(job):
+            return links.leader(job) in group
+        file = self._batch.files.get(job.path)
+        return job.staged is not None and (
+            job.entry.kind is not Kind.FILE or (file is not None and file.name == job.staged)
+        )
+
+    def _fill(self, subtree: _Subtree, jobs: list[Job], links: LinkPlan) -> None:
+        staged, system = self._batch.directories, self._batch.beneath.home
+        area = staged.area
         for job in subtree.directories:
             self._files.move_in(job.path)
-        for link in self._links_in(subtree) if len(self._subtrees) == 1 else ():
-            assert link.staged is not None, "all jobs are supplied"
-            os.rename(link.staged, staged.name_of(link.path), src_dir_fd=staged.area, dst_dir_fd=staged.area)
-            subtree.links.append((link, link.staged))
+        if not self._is_all(subtree, jobs):
+            jobs = [job for job in jobs if not job.entry.is_pointer]
+        for job in jobs:
+            if job.staged is None:
+                leader = staged.name_of(links.leader(job))
+                os.link(leader, staged.name_of(job.path), src_dir_fd=area, dst_dir_fd=area, follow_symlinks=False)
+            else:
+                os.rename(job.staged, staged.name_of(job.path), src_dir_fd=area, dst_dir_fd=area)
+            subtree.others.append(job)
+        for job in jobs:
+            status = os.lstat(staged.name_of(job.path), dir_fd=area)
+            subtree.records.append(
+                (job.entry, signature(status) if same_attributes(job.entry, status, system) else b"")
+            )
         for job in reversed(subtree.directories):
-            with opened(os.open(staged.names[job.path], DIRECTORY, dir_fd=staged.area)) as fd:
+            with opened(os.open(staged.names[job.path], DIRECTORY, dir_fd=area)) as fd:
                 self._files.sign(job.path, fd)
-                give_open(job.entry, fd, xattrs)
+                give_open(job.entry, fd, system.xattrs)
                 subtree.statuses[job.path] = os.fstat(fd)
 
-    def _links_in(self, subtree: _Subtree) -> list[Job]:
-        """The commit's links, if all that they may follow appears together with them."""
-        inside, result = {job.path for job in subtree.directories}, self._outcomes.result
-        directories = inside.union(ancestors(subtree.directories[0].path))
-        others = [job for path, job in self._outcomes.jobs.items() if path not in directories]
-        if result.failed or result.changed or self._outcomes.lacks_file or not self._files.are_all_in(inside):
-            return []
-        are_links = (one.entry.kind is Kind.LINK and not one.entry.link_group and one.staged for one in others)
-        return others if all(are_links) and inside.issuperset(parent(one.path) for one in others) else []
+    def _is_all(self, subtree: _Subtree, jobs: list[Job]) -> bool:
+        """Whether all that a symbolic link of the commit may follow appears with a subtree."""
+        result = self._outcomes.result
+        if len(self._subtrees) > 1 or result.failed or result.changed or self._outcomes.lacks_file:
+            return False
+        inside = {job.path for job in subtree.directories}
+        paths = inside.union(ancestors(subtree.directories[0].path), (job.path for job in jobs))
+        return paths.issuperset(self._outcomes.jobs) and self._files.are_all_in(inside)
 
     def place(self, job: Job, directory: Checked) -> bool:
         """Give a top its name in the directory above. Returns False if the job has to make a directory."""
@@ -123,8 +163,9 @@ class NewDirectories:
             self._directories.get(job.path)
         for one in subtree.directories:
             self._files.note_arrived(one.path)
-        for link, _ in subtree.links:
-            self._outcomes.ended.append(self._outcomes.jobs.pop(link.path))
+        for one in subtree.others:
+            del self._outcomes.jobs[one.path]
+        self.records += subtree.records
         if subtree.statuses:
             self._end_inner_jobs(job.path, subtree.statuses)
         return True
@@ -154,9 +195,10 @@ class NewDirectories:
 
     def _give_up(self, top: TreePath) -> None:
         subtree, staged = self._subtrees.pop(top), self._batch.directories
-        for link, former in subtree.links:
+        for job in subtree.others:
             with suppress(OSError):  # its job fails
-                os.rename(staged.name_of(link.path), former, src_dir_fd=staged.area, dst_dir_fd=staged.area)
+                if job.staged is not None:
+                    os.rename(staged.name_of(job.path), job.staged, src_dir_fd=staged.area, dst_dir_fd=staged.area)
         self._files.move_out([job.path for job in subtree.directories])
 
     def close(self) -> None:

@@ -6,6 +6,7 @@ The system calls, and their order for each file, are those of a `Job`. A file th
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 from collections.abc import Callable, Container, Iterable, Iterator, Set
 from itertools import compress, islice
@@ -111,9 +112,11 @@ class NewFiles:
         return self.directories <= directories and not any(map(self._flat, self._waiting))
 
     def sign(self, directory: TreePath, fd: int) -> None:
-        """Read the signatures of a staged directory's files. `note_arrived` or `move_out` follows."""
+        """Read the signatures of a staged directory's files. `note_arrived` or `move_out` follows. Raises OSError."""
         if names := [child for child, (_, file) in self._waiting.get(directory, {}).items() if b"/" in file.name]:
             self._signatures[directory] = dict(zip(names, lstat_signatures(fd, names), strict=True))
+            if not all(self._signatures[directory].values()):
+                raise FileNotFoundError(errno.ENOENT, "a staged file is missing")
 
     def move_out(self, directories: Iterable[TreePath]) -> None:
         """Give the files of staged directories flat names. A file that can't be moved fails in `place`."""

@@ -165,7 +165,7 @@ class Preparation:
 
         Only root can move a file out of any directory again.
         """
-        if self._batch.stages_directories and len(entries) >= MIN_CHUNKS and not os.geteuid():
+        if self._batch.stages_directories and not os.geteuid():
             made = (entry.path for entry in entries.exceptions if entry.kind is Kind.DIR and not entry.is_pointer)
             self._batch.directories.make(
                 sorted(path for path in made if path and not (path in rows and rows[path].alive))

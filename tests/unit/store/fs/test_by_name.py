@@ -38,7 +38,7 @@ NAMES_IN = {
     "transit": {"mkdir", "rmdir", "unlink", "rmtree", "rename_beneath"},  # a random name, judged when open; and in it
     "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area; removes what it has copied
     "new_files": {"rename_files"},  # from our own area, to free names only
-    "new_directories": {"rename_beneath", "rename"},  # the same; and within our own area
+    "new_directories": {"rename_beneath", "rename", "link"},  # the same; and within our own area
     "directory_move": {"rename_beneath"},  # to a free name, where it gives no right; judged before and after
     "old_files": {"take_files"},  # as swap
     "expendable": {"rmdir"},  # in directories whose owner could remove it himself
