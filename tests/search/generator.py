@@ -236,7 +236,8 @@ def make_units(seed: int) -> Scenario:
     change = replace(race, do=rng.choice(("write", "write", "remove", "chmod")), path=path)
     change = replace(change, n=0o600) if change.do == "chmod" else change
     episode = [*episode, *rng.choice(([kill], [kill], [change], [change], []))]
-    if rng.random() < 0.5:  # without other faults, more is promised
+    # Without other faults, more is promised. The judge of a standby interface assumes that no changes are concurrent.
+    if rng.random() < 0.5 or scenario.standby:
         scenario = Scenario(seed, scenario.hosts, aside=scenario.aside, loss=scenario.loss)
     at = rng.choice((0, rng.randint(0, len(scenario.operations))))
     operations = (*scenario.operations[:at], *episode, *scenario.operations[at:])
