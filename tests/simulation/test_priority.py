@@ -20,6 +20,8 @@ LOADS = {"one file": (1, 2_000_000), "several files": (4, 600_000), "many files"
 
 def two_hosts() -> World:
     world = started(2)
+    world.write(world.hosts[0], b"media/first", b"a new directory would appear whole")
+    assert world.run(30 * SECOND, lambda: world.same() and world.in_sync())
     world.hosts[0].node.outgoing_batches.pacing.limit(RATE // 8)
     return world
 
@@ -50,7 +52,7 @@ def test_five_bytes_overtake_a_transfer(load: str, writer: int) -> None:
     begin_transfer(world, *LOADS[load])
     world.run(200 * MS)
     assert small_change_takes(world, writer) < 100 * MS
-    assert len(contents(world.hosts[1])) <= LOADS[load][0], "the transfer is still under way"
+    assert len(contents(world.hosts[1])) <= LOADS[load][0] + 1, "the transfer is still under way"
 
 
 @pytest.mark.deep
