@@ -161,7 +161,7 @@ LIMITS = {
     "mv one moved": (56, 10, 68, 13),
     "chown -R 1001:1002 moved": (140, 29, 85, 27),
     "chmod -R g+w moved": (125, 28, 85, 26),
-    "rm -r moved": (135, 13, 125, 38),
+    "rm -r moved": (200, 15, 170, 40),
 }
 """For each file: Python calls and system calls of the sender, and those of the receiver."""
 

@@ -41,6 +41,7 @@ def test_a_name_that_the_file_system_does_not_take(pair: Pair, monkeypatch: pyte
     fill(a, "short", f"{long}/below")
     too_long = failing(errno.ENAMETOOLONG, swap.rename_beneath, lambda old, there, new, *_: len(new) > 143)
     monkeypatch.setattr(swap, "rename_beneath", too_long)
+    monkeypatch.setattr("l2sync.store.commit.new_directories.rename_beneath", too_long)
     result = b.mirror(a)
     assert result.failed == {
         long.encode(): "File name too long",
