@@ -182,9 +182,14 @@ class TransferProgress(Component):
                 sending.reported[peer.session] = report
                 self.ctx.cluster.send(Kind.UPDTREE, body, now, peer.id)
 
+    def _in_units(self, shared: SharedTree) -> int:
+        """The staged entries of new subtrees. They count as done, though the tree gets them only at the unit's end."""
+        return sum(len(one.relevant) for one in self._incoming(shared) if one.staged and (one.is_held or one.last_part))
+
     def _sample(self, shared: SharedTree, state: _TreeState, now: int) -> None:
         is_receiving = any(self._incoming(shared)) or any(map(self._own_debt, state.reports.values()))
-        entries = shared.tree.changes - state.sampled_changes if is_receiving else 0
+        changes = shared.tree.changes + self._in_units(shared)
+        entries = max(0, changes - state.sampled_changes) if is_receiving else 0
         if (sending := state.sending) is not None:
             sending.backlog.count_new_batches()
             before, sending.sampled_entries = sending.sampled_entries, sending.backlog.released_entries
@@ -195,7 +200,7 @@ class TransferProgress(Component):
             state.meter, state.busy_at = state.meter or RateMeter(state.sampled_size), now
         elif state.meter is not None and (now - state.busy_at > _REST or self.ctx.in_step(shared)):
             state.meter = None
-        state.sampled_size, state.sampled_changes = self._transferred(shared), shared.tree.changes
+        state.sampled_size, state.sampled_changes = self._transferred(shared), changes
         if state.meter is not None:
             state.meter.sample(now, state.sampled_size, entries)
 
