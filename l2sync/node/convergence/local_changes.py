@@ -115,6 +115,7 @@ class LocalChanges(Component):
         if not held and (shared.receives_only or shared.local_only.known):
             self._looked(shared, event)
         shared.renamed |= event.renamed
+        shared.unsent.subtrees.awaited = frozenset(event.deferred)
         shared.rewritten |= event.rewritten
         if event.observations:
             shared.new_names = event.new_names

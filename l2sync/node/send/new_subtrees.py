@@ -24,7 +24,7 @@ def unit_ends(shared: SharedTree) -> bool:
     subtrees = shared.unsent.subtrees
     if not subtrees or subtrees.is_due or subtrees.next_part.position >= MAX_PARTS:
         return bool(subtrees)
-    return not (is_scanning(shared) or _has_more(shared))
+    return not (is_scanning(shared) or _has_more(shared) or any(map(subtrees.holds, subtrees.awaited)))
 
 
 def ordinary_part(

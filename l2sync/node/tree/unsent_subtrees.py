@@ -23,6 +23,8 @@ class UnsentSubtrees:
     sent: dict[TreePath, Entry] = field(default_factory=dict)
     """Those in the parts of the unit."""
     next_part: Part = field(default_factory=lambda: Part(0, 0))
+    awaited: frozenset[TreePath] = frozenset()
+    """`Observed.deferred`: paths of which a scan has yet to report, such as links and files that are being hashed."""
     is_due: bool = False
     """Whether the unit ends before any other batch."""
 
