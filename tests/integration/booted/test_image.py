@@ -47,6 +47,9 @@ def build_from_dockerfile(place: Path) -> None:
     buildah("add", base, str(cached_root(SUITE, ["apt"])), "/")
     for prefix, target in lend_python(root := Path(buildah("mount", base))).items():
         shutil.copytree(prefix, root / target[1:], symlinks=True)
+        if not os.path.lexists(own := root / prefix[1:]):  # the run path of the modules that are built for it
+            own.parent.mkdir(parents=True, exist_ok=True)
+            own.symlink_to(target)
         buildah("config", f"--env=PATH={target}/bin:/usr/sbin:/usr/bin", base)  # venv doesn't follow links to a prefix
     volumes = [f"--volume={path}:{to}:ro" for path, to in configure_sources(root).items()]
     buildah("commit", "--rm", base, "localhost/base")
