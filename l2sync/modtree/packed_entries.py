@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from functools import lru_cache
 from itertools import chain, compress
 from typing import Any, TypeAlias, cast, overload
 
 from l2sync.native.batch_loops import inspect_entries, inspect_small
 
-from .codec import KIND_AT, pack_entry, unpack_entry
+from .codec import AUTHOR_LENGTH_AT, KIND_AT, PATH_AT, pack_entry, unpack_entry
 from .entry import FILE, TOMBSTONE, Entry, host_of
 from .merge import Target
 from .packed_sequence import PackedSequence
@@ -36,6 +37,11 @@ def is_deletion(item: Item) -> bool:
 def as_packed(item: Item) -> bytes:
     """The packed form of an item. Raises MalformedEntry."""
     return item if isinstance(item, bytes) else pack_entry(item)
+
+
+@lru_cache(256)
+def _host(author: bytes) -> str:
+    return host_of(author.decode())
 
 
 class PackedEntries(PackedSequence[Entry]):
@@ -143,17 +149,22 @@ class PackedEntries(PackedSequence[Entry]):
 
     def hosts(self) -> list[str]:
         """The `Entry.host` of each entry."""
-        authors = inspect_small(self.items)[3]
-        hosts = {author: host_of(author) for author in set(authors) if author is not None}
-        pairs = zip(self.items, authors, strict=True)
-        return [hosts[author] if isinstance(item, bytes) else item.host for item, author in pairs]
+        return [
+            _host(item[(at := PATH_AT + len(path)) : at + item[AUTHOR_LENGTH_AT]])
+            if isinstance(item, bytes)
+            else item.host
+            for item, path in zip(self.items, self.paths, strict=True)
+        ]
 
     @property
     def deleted(self) -> list[bool]:
         """For each entry, whether it is a tombstone."""
         if self._deleted is None:  # no tombstone has chunks, and nearly all others have
             pairs = zip(self.items, self.chunks, strict=True)
-            self._deleted = [not chunks and is_deletion(item) for item, chunks in pairs]
+            self._deleted = [
+                not chunks and (not item[KIND_AT] if isinstance(item, bytes) else item.kind is TOMBSTONE)
+                for item, chunks in pairs
+            ]
         return self._deleted
 
     def alive(self) -> PackedEntries:

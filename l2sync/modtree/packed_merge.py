@@ -73,16 +73,19 @@ def _relation(flags: int) -> Relation:
     return Relation.EDIT if flags & (flag.SAME_RIGHTS | flag.SAME_CONTENT) == flag.SAME_RIGHTS else Relation.OTHER
 
 
-_RELATIONS = bytes(map(_relation, range(256)))
-
-
-def _with_deletion(flags: int, is_deletion: bool, known: bytes) -> Relation:
+def _with_deletion(superseding: Relation, flags: int) -> Relation:
     """The relation of a pair of which at least one is a deletion."""
     if flags & (flag.IDENTICAL | flag.BEFORE):
         return Relation.STALE
-    if flags & (flag.AFTER | flag.SAME_DOT) != flag.AFTER or (is_deletion and not known[KIND_AT]):
-        return Relation.OTHER
-    return Relation.DELETE if is_deletion else Relation.RECREATE
+    return superseding if flags & (flag.AFTER | flag.SAME_DOT) == flag.AFTER else Relation.OTHER
+
+
+_RECREATING, _DELETING, _BOTH_DELETED = (
+    bytes(_with_deletion(one, flags) for flags in range(256))
+    for one in (Relation.RECREATE, Relation.DELETE, Relation.OTHER)
+)
+_RELATIONS = (_RECREATING, bytes(map(_relation, range(256)))), (_BOTH_DELETED, _DELETING)
+"""By whether the entry is a deletion, by the kind of the known one, and by the flags of their comparison."""
 
 
 class Comparison(NamedTuple):
@@ -105,8 +108,7 @@ class Comparison(NamedTuple):
         found = zip(compare_entries(entries.items, before), entries.items, entries.deleted, before, strict=True)
         relations = bytes([
             isinstance(item, bytes) and not deleted if old is None
-            else _with_deletion(flags, deleted, old) if flags and (deleted or not old[KIND_AT])
-            else _RELATIONS[flags]
+            else flags and _RELATIONS[deleted][old[KIND_AT]][flags]
             for flags, item, deleted, old in found
         ])  # fmt: skip
         return cls(entries.unpacking([not one for one in relations]), before, relations)

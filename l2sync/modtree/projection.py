@@ -48,7 +48,7 @@ class Projection(ModTree):
         excluded = self._exclude.among(directory, list(children.names()))
         if rows := [row for row in children.rows() if row[1] and row[0] not in excluded]:
             own = self._directories[directory] if directory in self._directories else self._reach(directory)
-            if not own.extend_if_new(*map(list, zip(*rows, strict=True))):
+            if own.put(*map(list, zip(*rows, strict=True))) is None:
                 for row in rows:
                     own.add(*row)
             for child, record, _ in rows:

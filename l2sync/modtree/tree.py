@@ -165,14 +165,13 @@ class ModTree:
         while waiting:
             place = waiting.pop()
             own = self._directories.get(place)
-            for child, record, _ in own.rows() if own is not None else ():
+            prefix = place + b"/" if place else b""
+            for child, record in own.records() if own is not None else ():
                 if len(found) >= most:
                     return sorted(found)
-                path = child_path(place, child)
                 if record:
-                    found.append(path)
-                if path in self._directories:
-                    waiting.append(path)
+                    found.append(TreePath(prefix + child))
+            waiting += sorted(TreePath(prefix + child) for child in own.deeper) if own is not None else ()
         return sorted(found)
 
     def tombstones(self) -> Iterator[tuple[TreePath, int]]:
@@ -380,24 +379,25 @@ class ModTree:
         runs, size, others = self._records.make_plain(packed)
         for one in others:
             self._put(one)
+        replaced = list[bytes]()  # a small entry has no conflict copy's name
         for directory, names, records, digests in runs:
             place = TreePath(directory)
             own = self._directories[place] if place in self._directories else self._reach(place)
-            if not own.extend_if_new(names, records, digests):
-                if (old := own.replace_if_known(names, records, digests)) is None:
-                    for child, record, digest in zip(names, records, digests, strict=True):
-                        self._set(child_path(place, child), record, digest)
-                    continue
-                for child, record in zip(names, old, strict=True):
-                    self._discount(child_path(place, child), record)
+            if (old := own.put(names, records, digests)) is None:
+                for child, record, digest in zip(names, records, digests, strict=True):
+                    self._set(child_path(place, child), record, digest)
+                continue
+            replaced += filter(None, old)
             self.changes += len(names)
             for changed in self._change_sets:
                 changed.update(child_path(place, child) for child in names)
             if own.changed(names[0]):
                 self._touch(place)
-        self._count += len(packed) - len(others)
+        kinds_and_sizes = list(map(self._records.kind_and_size, replaced))
+        self._count += len(packed) - len(others) - len(replaced)
         self.alive += _count_alive(packed) - _count_alive(others)
-        self.size += size
+        self.alive -= sum([kind is not TOMBSTONE for kind, _ in kinds_and_sizes])
+        self.size += size - sum([size for kind, size in kinds_and_sizes if kind is FILE])
 
     def _records_at(self, paths: Sequence[TreePath]) -> list[bytes]:
         """The record of each path; empty if it has no entry."""

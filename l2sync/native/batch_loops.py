@@ -14,6 +14,7 @@ bucket_digests = _chosen.bucket_digests
 by_directory = _chosen.by_directory
 compare_entries = _chosen.compare_entries
 expand_records = _chosen.expand_records
+find_names = _chosen.find_names
 hash_each = _chosen.hash_each
 highest_counters = _chosen.highest_counters
 inspect_entries = _chosen.inspect_entries

@@ -60,6 +60,7 @@ PyObject *highest_counters(PyObject *module, PyObject *sequence);
 PyObject *compare_entries(PyObject *module, PyObject *args);
 PyObject *join_versions(PyObject *module, PyObject *args);
 PyObject *by_directory(PyObject *module, PyObject *sequence);
+PyObject *find_names(PyObject *module, PyObject *args);
 PyObject *make_records(PyObject *module, PyObject *args);
 PyObject *expand_records(PyObject *module, PyObject *args);
 PyObject *bucket_digests(PyObject *module, PyObject *args);

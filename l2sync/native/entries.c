@@ -284,6 +284,43 @@ PyObject *by_directory(PyObject *Py_UNUSED(module), PyObject *sequence) {
     return runs;
 }
 
+/* --- find_names --- */
+
+/* The position of a name among `count` others, each of which ends before the next `starts`. It tries `first` first. */
+static Py_ssize_t position_of(const char *name, Py_ssize_t length, const char **starts, Py_ssize_t count,
+                              Py_ssize_t first) {
+    for (Py_ssize_t step = 0; step < count; step++) {
+        Py_ssize_t at = first + step - (first + step < count ? 0 : count);
+        if (starts[at + 1] - starts[at] - 1 == length && !memcmp(starts[at], name, length)) return at;
+    }
+    return -1;
+}
+
+PyObject *find_names(PyObject *Py_UNUSED(module), PyObject *args) {
+    Py_buffer listing;
+    PyObject *sequence;
+    if (!PyArg_ParseTuple(args, "y*O", &listing, &sequence)) return NULL;
+    PyObject *held = PySequence_Tuple(sequence), *found = held ? PyList_New(0) : NULL;
+    const char *end = (const char *)listing.buf + listing.len, **starts = PyMem_Calloc(listing.len + 1, sizeof *starts);
+    if (found && !starts) {
+        Py_CLEAR(found);
+        PyErr_NoMemory();
+    }
+    Py_ssize_t slashes = 0, next = 0, length;
+    for (const char *at = listing.buf; found && at < end && (at = memchr(at, '/', end - at));) starts[slashes++] = ++at;
+    for (Py_ssize_t at = 0; found && at < PyTuple_Size(held); at++) {
+        char *name;
+        int failed = PyBytes_AsStringAndSize(PyTuple_GetItem(held, at), &name, &length);
+        Py_ssize_t position = failed ? -1 : position_of(name, length, starts, slashes - 1, next);
+        if (position >= 0) next = position + 1; /* names mostly come in the order of their addition */
+        if (failed || append(found, PyLong_FromSsize_t(position))) Py_CLEAR(found);
+    }
+    PyMem_Free(starts);
+    Py_XDECREF(held);
+    PyBuffer_Release(&listing);
+    return found;
+}
+
 /* --- make_records, expand_records --- */
 
 /* Write a file's record but for its number, and its common part. Returns 0 if it has no short record. */

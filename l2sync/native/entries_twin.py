@@ -213,6 +213,12 @@ def by_directory(paths: Iterable[bytes], /) -> list[tuple[bytes, list[bytes]]]:
     return [(above, [name for _, _, name in run]) for above, run in groupby(parts, lambda part: part[0])]
 
 
+def find_names(listing: bytes | bytearray, names: Iterable[bytes], /) -> list[int]:
+    """The position of each name in a listing of different names between slashes, such as ``/a/b/``; -1 if absent."""
+    positions = {name: at for at, name in enumerate(bytes(listing).split(b"/")[1:-1])}
+    return [positions.get(name, -1) for name in names]
+
+
 def make_records(
     entries: Iterable[bytes], numbers: Mapping[bytes, int | None], /
 ) -> tuple[list[Run], int, list[bytes]]:

@@ -29,6 +29,7 @@ static PyMethodDef methods[] = {
     {"compare_entries", compare_entries, METH_VARARGS, NULL},
     {"join_versions", join_versions, METH_VARARGS, NULL},
     {"by_directory", by_directory, METH_O, NULL},
+    {"find_names", find_names, METH_VARARGS, NULL},
     {"make_records", make_records, METH_VARARGS, NULL},
     {"expand_records", expand_records, METH_VARARGS, NULL},
     {"bucket_digests", bucket_digests, METH_VARARGS, NULL},

@@ -15,6 +15,7 @@ from .entries_twin import bucket_digests as bucket_digests
 from .entries_twin import by_directory as by_directory
 from .entries_twin import compare_entries as compare_entries
 from .entries_twin import expand_records as expand_records
+from .entries_twin import find_names as find_names
 from .entries_twin import hash_each as hash_each
 from .entries_twin import highest_counters as highest_counters
 from .entries_twin import inspect_entries as inspect_entries

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 import struct
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from itertools import chain, compress, repeat
@@ -11,7 +12,7 @@ from typing import TypeAlias, cast
 
 from blake3 import blake3
 
-from l2sync.native.batch_loops import bucket_digests
+from l2sync.native.batch_loops import bucket_digests, find_names, hash_each
 
 from .sorted_block import DIGEST, NO_ENTRY, SortedBlock
 
@@ -99,6 +100,26 @@ class Block:
         self._digests += b"".join(digests)
         self.records += records
 
+    def put(self, names: list[bytes], records: list[bytes], digests: list[bytes]) -> list[bytes]:
+        """Add or replace children with different names. Returns the records that were replaced."""
+        positions = find_names(self._names, names)
+        if positions.count(-1) == len(names):
+            self.extend(names, records, digests)
+            return []
+        old, own_records, own_digests = list[bytes](), self.records, self._digests
+        for at, name, record, digest in zip(positions, names, records, digests, strict=True):
+            if at < 0:
+                self.add(name, record, digest)
+            else:
+                old.append(own_records[at])
+                own_records[at], own_digests[at * DIGEST : (at + 1) * DIGEST] = record, digest
+        return old
+
+    def records_of(self, names: list[bytes]) -> list[bytes]:
+        """The record of each of these names; empty if there is no such child."""
+        records = self.records
+        return [records[at] if at >= 0 else b"" for at in find_names(self._names, names)]
+
     def bucket_digests(self, deeper: Iterable[bytes], subtree_digest: Callable[[bytes], bytes]) -> bytes:
         """See `entries_twin.bucket_digests`. ``deeper``: the children of this block that have something below them."""
         digests = self._digests.copy()
@@ -174,40 +195,43 @@ class Children:
 
     def records_of(self, names: list[bytes]) -> list[bytes]:
         """The `record` of each of these names."""
-        if len(names) == 1 or _LOOKUP_COST * len(names) < sum(map(len, blocks := self._blocks())):
+        if self._whole is not None:
+            return self._whole.records_of(names)
+        if _LOOKUP_COST * len(names) < sum(map(len, blocks := self._blocks())):
             return list(map(self.record, names))
         known: dict[bytes, bytes] = {}
         for block in blocks:
             known.update(zip(block.names(), block.records, strict=True))
         return list(map(known.get, names, repeat(b"")))
 
-    def extend_if_new(self, names: list[bytes], records: list[bytes], digests: list[bytes]) -> bool:
-        """Add children if all are new, and the directory needn't be divided. Returns whether it did.
+    def put(self, names: list[bytes], records: list[bytes], digests: list[bytes]) -> list[bytes] | None:
+        """Add or replace children with different names, and invalidate the digests of their buckets.
 
-        The caller has to call `changed` for one of them.
+        Returns the records that were replaced. It does nothing, and returns None, if one has something below it, or
+        the blocks are sorted. The caller has to call `changed` for one of them.
         """
-        block = self._whole
-        if block is None or len(block) + len(names) > _MOST_IN_ONE:
-            return False
-        if len({*block.names(), *names}) < len(block) + len(names):
-            return False
-        block.extend(names, records, digests)
-        return True
-
-    def replace_if_known(self, names: list[bytes], records: list[bytes], digests: list[bytes]) -> list[bytes] | None:
-        """Replace many children, if all are in an undivided directory and have nothing below them.
-
-        Returns their old records; None if it did nothing. The caller has to call `changed` for one of them.
-        """
-        block = self._whole
-        if block is None or _LOOKUP_COST * len(names) < len(block) or not self.deeper.isdisjoint(names):
+        if self._stale_below is not None or not self.deeper.isdisjoint(names):
             return None
-        positions = dict(zip(block.names(), range(len(block)), strict=True))
-        if not positions.keys() >= set(names):
-            return None
-        old = [block.records[positions[name]] for name in names]
-        for name, record, digest in zip(names, records, digests, strict=True):
-            block.set(positions[name], record, digest)
+        old = (
+            self._put_divided(names, records, digests)
+            if self._whole is None
+            else self._whole.put(names, records, digests)
+        )
+        if self._whole is not None and len(self._whole) > _MOST_IN_ONE:
+            self._divide(4)
+        if self._parts and max(map(len, self._parts.values())) > MAX_IN_PART:
+            self._divide(8)
+        return old
+
+    def _put_divided(self, names: list[bytes], records: list[bytes], digests: list[bytes]) -> list[bytes]:
+        assert self._known is not None
+        old, parts = list[bytes](), defaultdict[int, list[Row]](list)
+        for row, hashed in zip(zip(names, records, digests, strict=True), hash_each(names), strict=True):
+            parts[hashed[0] >> 4].append(row)
+            self._known[hashed[0] * DIGEST : (hashed[0] + 1) * DIGEST] = NO_ENTRY
+        for number, rows in parts.items():
+            self._stale |= 1 << number
+            old += cast(Block, self._block_for(rows[0][0])).put(*map(list, zip(*rows, strict=True)))
         return old
 
     def drop(self, name: bytes) -> None:
@@ -265,6 +289,10 @@ class Children:
         """The names of all children, in no particular order."""
         for block in self._blocks():
             yield from block.names()
+
+    def records(self) -> Iterator[tuple[bytes, bytes]]:
+        """Name and record of each child, in no particular order."""
+        return chain.from_iterable(zip(block.names(), block.records, strict=True) for block in self._blocks())
 
     def records_with(self, test: Callable[[bytes], bool]) -> Iterator[tuple[bytes, bytes]]:
         """Name and record of the children whose record passes a test, in no particular order."""

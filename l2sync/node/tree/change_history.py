@@ -7,6 +7,7 @@ from itertools import compress
 from typing import Any, NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, TreePath, only_time
+from l2sync.modtree.codec import KIND_AT
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
 from l2sync.native.batch_loops import inspect_small
 
@@ -61,7 +62,7 @@ def changes(pairs: Pairs) -> list[Change]:
     sources, found = set(moved.values()), []
     rows = zip(entries.items, entries.paths, entries.hosts(), entries.deleted, pairs.before, strict=True)
     for entry, path, host, deleted, old in rows:
-        lived = old is not None and not is_deletion(old)
+        lived = old is not None and (old[KIND_AT] if isinstance(old, bytes) else not old.deleted)
         if deleted:
             if lived and path not in sources:
                 found.append(_new(Change, (path, "deleted", host, None)))

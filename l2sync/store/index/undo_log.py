@@ -91,8 +91,8 @@ class Record(msgspec.Struct, array_like=True):
     def add_packed(self, files: Comparison) -> None:
         self.paths += files.entries.paths
         self.before += [image or ABSENT for image in files.before]
-        pairs = zip(files.entries.as_bytes(), files.entries.deleted, strict=True)
-        self.after += bytes([is_deleted and After.DELETED + is_moved_away(item) for item, is_deleted in pairs])
+        pairs, deleted = zip(files.entries.as_bytes(), files.entries.deleted, strict=True), int(After.DELETED)
+        self.after += bytes([is_deleted and deleted + is_moved_away(item) for item, is_deleted in pairs])
         self.hosts += files.entries.hosts()
 
     def select(self, mask: list[bool]) -> Record:

@@ -223,6 +223,17 @@ def test_both_divide_paths_alike(compiled, some):
     assert compiled.by_directory(some) == twin.by_directory(some)
 
 
+short_names = st.binary(max_size=2).filter(lambda name: b"/" not in name)
+
+
+@given(st.lists(short_names, unique=True), st.lists(st.binary(max_size=2)), st.sampled_from([b"", b"x"]))
+def test_names_are_found_at_their_positions(native, listed, wanted, ends):
+    listing = bytearray(b"/".join([ends, *listed, ends]))
+    wanted += listed[::-2]
+    assert native.find_names(listing, wanted) == [listed.index(name) if name in listed else -1 for name in wanted]
+    assert native.find_names(ends, wanted) == [-1] * len(wanted)
+
+
 @settings(deadline=None)
 @given(st.lists(st.binary(max_size=2) | st.just(b"n" * 255), max_size=300), st.randoms(use_true_random=False))
 def test_both_digest_buckets_alike(compiled, names, rng):
