@@ -9,6 +9,7 @@ from itertools import batched, compress, count
 from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
 from blake3 import blake3
 
 from l2sync.base.formats import LaterFormat
@@ -54,25 +55,23 @@ def was_written_by_earlier_release(index: Index) -> bool:
     return index.meta("counter") != index.meta(_COUNTER_COPY)
 
 
-class _Columns(NamedTuple):
-    id: int
-    kind: Kind
-    packed: bytes
-    signature: bytes
-    owners: OwnerMap
-
-
 _OUTBOX_PATHS = 2000
 """The changes of a larger transaction take several rows of the outbox, so that hooks still get their paths."""
 _UPDATE_ENTRY = """ ON CONFLICT(id) DO UPDATE
     SET kind=excluded.kind, packed=excluded.packed, signature=excluded.signature"""
 """Unlike a replacement, it leaves the index of paths alone."""
+_RENAME_ENTRY = " ON CONFLICT(id) DO UPDATE SET path=excluded.path, packed=excluded.packed"
 _DELETE_CHUNKS = ") DELETE FROM chunk WHERE (hash, entry, offset) IN (SELECT * FROM gone)"
 
 
-class Row(_Columns):
+class Row(msgspec.Struct, gc=False):
     """The index's row of one path. ``signature`` is empty if the file must be read to compare it."""
 
+    id: int
+    kind: Kind
+    packed: bytes
+    signature: bytes
+    owners: OwnerMap
     _entry: Entry | None = None
 
     @property
@@ -101,7 +100,7 @@ def compare_with_rows(entries: PackedEntries, rows: Mapping[TreePath, Row]) -> C
     """Compare a batch with the rows of its paths."""
     if not has_packed_rows(entries, rows):
         return Comparison.of(entries, [None] * len(entries))
-    return Comparison.of(entries, [row and row.packed for row in map(rows.get, entries.paths)])
+    return Comparison.of(entries, [None if row is None else row.packed for row in map(rows.get, entries.paths)])
 
 
 class Place(NamedTuple):
@@ -332,8 +331,8 @@ class Index(Database):
         return groups.values()
 
     def _by_path(self, rows: Iterable[tuple[TreePath, int, int, bytes, bytes]]) -> dict[TreePath, Row]:
-        new, owners = tuple.__new__, self.owners
-        return {path: new(Row, (number, _kind(kind), packed, sig, owners)) for path, number, kind, packed, sig in rows}
+        owners = self.owners
+        return {path: Row(number, _kind(kind), packed, sig, owners) for path, number, kind, packed, sig in rows}
 
     # --- writing ----------------------------------------------------------------------------------
 
@@ -382,9 +381,11 @@ class Index(Database):
             change.rows.append((number, entry.path, int(entry.kind), compact(packed), sig))
         if signed.entries.has_packed:
             files, unused = compared.packed(), count(self._next_id)
-            numbers = [next(unused) if row is None else row.id for row in map(old.get, files.entries.paths)]
+            rows = list(map(old.get, files.entries.paths))
+            numbers = [next(unused) if row is None else row.id for row in rows]
+            former = [b"" if row is None else row.signature for row in rows]
             self._next_id = next(unused)
-            change.add_packed(numbers, files, compress(signed.signatures, compared.relations))
+            change.add_packed(numbers, files, list(compress(signed.signatures, compared.relations)), former)
             if not silent:
                 changed += (visible := files.select(files.having(_VISIBLE))).entries.paths
                 undo.add_packed(visible)
@@ -392,6 +393,7 @@ class Index(Database):
         with self.transaction():
             # In the order of their keys, since a large transaction has more pages than the cache.
             self.insert("WITH gone(hash, entry, offset) AS (", sorted(change.gone), _DELETE_CHUNKS)
+            self.insert("INSERT INTO entry", change.renamed, _RENAME_ENTRY)
             self.insert("INSERT OR REPLACE INTO entry", change.rows, _UPDATE_ENTRY)
             self.insert("INSERT OR IGNORE INTO chunk", sorted(change.made))
             if change.parted:

@@ -6,7 +6,8 @@ import struct
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, compress, repeat
-from typing import NamedTuple
+from operator import not_
+from typing import NamedTuple, cast
 
 from l2sync.modtree import CHUNK_RECORD, Entry, TreePath
 from l2sync.modtree.codec import KIND_AT
@@ -42,10 +43,12 @@ class SignedEntries(NamedTuple):
 class Change:
     """The rows that a transaction adds and removes.
 
-    ``gone`` and ``made`` are rows of the table ``chunk``, ``parted`` and ``linked`` those of ``link``.
+    ``renamed``: rows that get another path, before ``rows`` are written. ``gone`` and ``made`` are rows of the
+    table ``chunk``, ``parted`` and ``linked`` those of ``link``.
     """
 
     rows: list[tuple[int, TreePath, int, bytes, bytes]] = field(default_factory=list)
+    renamed: list[tuple[int, TreePath, int, bytes, bytes]] = field(default_factory=list)
     gone: list[tuple[int, int, int]] = field(default_factory=list)
     made: list[tuple[int, int, int]] = field(default_factory=list)
     parted: list[tuple[bytes, int]] = field(default_factory=list)
@@ -64,14 +67,23 @@ class Change:
             self.gone += chunk_rows(number, before)
             self._make(number, entry)
 
-    def add_packed(self, numbers: list[int], files: Comparison, signatures: Iterable[bytes]) -> None:
-        """Add all rows of packed entries, which are new or supersede their rows. ``numbers``: those of their rows."""
+    def add_packed(self, numbers: list[int], files: Comparison, signatures: list[bytes], former: list[bytes]) -> None:
+        """Add all rows of packed entries, which are new or supersede their rows.
+
+        ``numbers``, ``former``: the numbers and the signatures of their rows. A moved file keeps its row, so the tables
+        of chunks and inodes stay as they are. Its tombstone gets the new one.
+        """
         entries, written = files.entries, files.having(NEW_CONTENT)
+        lost, stays = files.having((Relation.EDIT, Relation.DELETE)), [True] * len(numbers)
+        for new, old in _moved_files(files, signatures, former):
+            numbers[new], numbers[old] = numbers[old], numbers[new]
+            written[new] = lost[old] = stays[new] = False
         packed = entries.as_bytes()
-        self.rows += zip(numbers, entries.paths, [one[KIND_AT] for one in packed], packed, signatures, strict=True)
+        rows = list(zip(numbers, entries.paths, [one[KIND_AT] for one in packed], packed, signatures, strict=True))
+        self.rows += compress(rows, stays)
+        self.renamed += compress(rows, map(not_, stays))
         self.made += _small_chunk_rows(compress(numbers, written), list(compress(entries.chunks, written)))
-        if Relation.EDIT in files.relations or Relation.DELETE in files.relations:
-            lost = files.having((Relation.EDIT, Relation.DELETE))
+        if True in lost:
             self.gone += _small_chunk_rows(compress(numbers, lost), inspect_small(compress(files.before, lost))[2])
 
     def _make(self, number: int, entry: Entry) -> None:
@@ -79,6 +91,16 @@ class Change:
             self.made.append((_SHORT_HASH(entry.chunks)[0], number, 0))
         elif entry.chunks:
             self.made += chunk_rows(number, entry)
+
+
+def _moved_files(files: Comparison, signatures: list[bytes], former: list[bytes]) -> list[tuple[int, int]]:
+    """The positions of each new path and of the deletion whose file it has, by signature and content."""
+    if Relation.NEW not in files.relations or Relation.DELETE not in files.relations:
+        return []
+    positions, chunks, before = range(len(former)), files.entries.chunks, cast(list[bytes], files.before)
+    gone = {former[at]: at for at in compress(positions, files.having((Relation.DELETE,))) if former[at]}
+    pairs = ((at, gone.pop(signatures[at], None)) for at in compress(positions, files.having((Relation.NEW,))))
+    return [(new, old) for new, old in pairs if old is not None and chunks[new] and before[old].endswith(chunks[new])]
 
 
 def _small_chunk_rows(numbers: Iterable[int], chunk_lists: list[bytes]) -> Iterator[tuple[int, int, int]]:

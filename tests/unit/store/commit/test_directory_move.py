@@ -10,7 +10,7 @@ from l2sync.modtree.moves import MoveTargets, Subtree, derive_move
 from l2sync.store.commit import directory_move
 from l2sync.store.tree_store import run_commit
 from tests.call_count import count_calls
-from tests.rig.replica import differences
+from tests.rig.replica import chunk_table, differences
 from tests.unit.store.commit.test_masked_writes import ACTS, once_after
 from tests.unit.store.staging.test_strays import aside, kill, until_killed
 
@@ -58,6 +58,18 @@ def test_a_receiver_derives_all_entries_and_renames_once(trees):
     assert b.scan() == [] and dict(b.store.take_scan_result().refreshed).keys() <= {b"from", b"to"}
     (a.root / "from/d").rename(a.root / "to/e")
     assert all(line.startswith(".d..t") for line in differences(a, b))  # the parents' times come as ordinary entries
+
+
+def test_the_index_finds_chunks_and_inodes_at_the_moved_paths_only(trees):
+    a, b = trees
+    commit(b, move_of(a))
+    b.reopen()
+    for name in (b"f0", b"f2", b"deep/large"):
+        path = NEW + b"/" + name
+        chunk = chunk_table([b.entries[path]])[0][0].hash
+        assert b.store.index.find_chunks([chunk]) == {chunk: [(path, 0)]}
+        assert b.store.index.sharing((b.root / path.decode()).stat().st_ino).keys() == {path}
+        assert b.entries[OLD + b"/" + name].deleted and not b.store.index.row(OLD + b"/" + name).signature
 
 
 def test_each_entry_supersedes_the_one_before_and_is_a_pointer(trees):
