@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-from collections.abc import Iterator
 
 
 class Descriptor(int):
@@ -37,10 +36,16 @@ def _close(fd: int) -> None:
         os.close(fd)
 
 
-@contextlib.contextmanager
-def opened(fd: int) -> Iterator[int]:
+class opened:  # noqa: N801 - as `contextlib.closing`. A generator would cost more than the system calls
     """Close a file descriptor at the end of the block: ``with opened(os.open(...)) as fd:``."""
-    try:
-        yield fd
-    finally:
-        os.close(fd)
+
+    __slots__ = ("_fd",)
+
+    def __init__(self, fd: int) -> None:
+        self._fd = fd
+
+    def __enter__(self) -> int:
+        return self._fd
+
+    def __exit__(self, *_: object) -> None:
+        os.close(self._fd)

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import msgspec
 
 from l2sync.modtree import PRIVATE, Kind, TreePath
 
 AREA = PRIVATE + b"/versions"
 
 
-@dataclass(frozen=True, slots=True)
-class Kept:
+class Kept(msgspec.Struct, frozen=True, gc=False):
     """A kept version. ``kept_ns``: when it was replaced, in ns since 1970. ``cost``: bytes that it counts."""
 
     path: TreePath
