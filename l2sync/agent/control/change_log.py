@@ -13,7 +13,7 @@ import time
 from bisect import bisect_left
 from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator
-from itertools import accumulate
+from itertools import accumulate, islice
 from pathlib import Path
 
 import msgspec
@@ -36,6 +36,8 @@ PIECE = 1 << 20
 """The bytes that are written at a time."""
 MAX_IN_REPLY = 10_000
 MOST_TOLD_BYTES = 8 << 20
+_LARGE, _MAX_UNLISTED = 5000, 120_000
+"""From so many entries on, a commit is listed later, by a reader or writer of the log; and the most that wait so."""
 _RECORD = 300
 """The bytes that a change takes besides its paths, roughly."""
 
@@ -129,6 +131,10 @@ class ChangeLog:
         """Protects the files."""
         self._guard = threading.Lock()
         """Protects the queues in memory. It is never held for long, because trio's loop waits for it."""
+        self._listing = threading.Lock()
+        self._unlisted = deque[tuple[str, Pairs, bool, int]]()
+        """The arguments of `note` that have no records yet. The first stays here until it has."""
+        self._unlisted_entries = 0
         self.waiting = _Some()
         self._missed = 0
         self.recent = _Some()
@@ -143,7 +149,23 @@ class ChangeLog:
 
     def note(self, tree: str, pairs: Pairs, here: bool, at_ms: int | None = None) -> None:
         """Add changes that a tree got at one time (None: now). ``here``: whether a scan has found them."""
-        at = at_ms or int(self._clock() * 1000)
+        with self._guard:
+            self._unlisted.append((tree, pairs, here, at_ms or int(self._clock() * 1000)))
+            self._unlisted_entries += len(pairs)
+            is_small = len(self._unlisted) == 1 and len(pairs) < _LARGE
+        if is_small or self._unlisted_entries > _MAX_UNLISTED:
+            self._list_all()
+
+    def _list_all(self) -> None:
+        with self._listing:
+            while self._unlisted:
+                try:
+                    self._list(*self._unlisted[0])
+                finally:
+                    with self._guard:
+                        self._unlisted_entries -= len(self._unlisted.popleft()[1])
+
+    def _list(self, tree: str, pairs: Pairs, here: bool, at: int) -> None:
         found = changes(pairs)
         with self._guard:
             numbered = enumerate(found, max(self._number + 1, at * 1000))
@@ -165,10 +187,11 @@ class ChangeLog:
     @property
     def due(self) -> bool:
         """Whether changes wait to be written."""
-        return bool(self.waiting.records)
+        return bool(self.waiting.records or self._unlisted)
 
     def write(self) -> None:
         """Write all waiting changes. Never raises OSError: changes that can't be written are lost, and logged so."""
+        self._list_all()
         with self._lock:
             with self._guard:
                 waiting, self.waiting = self.waiting.records, _Some()
@@ -203,6 +226,7 @@ class ChangeLog:
         """
         selected: _Some | _Folded = _Folded() if fold else _Some()
         omitted = 0
+        self._list_all()
         with self._guard:
             last = self._number
             recent = self.recent.records.copy() if after is not None and after >= self._floor else None
@@ -264,8 +288,5 @@ def check_version(file: Path) -> None:
 
 def _piece(waiting: deque[ChangeRecord]) -> bytes:
     """Take the next waiting changes, and encode them as about `PIECE` bytes of lines."""
-    lines = bytearray()
-    while waiting and len(lines) < PIECE:
-        _encoder.encode_into(waiting.popleft(), lines, -1)
-        lines += b"\n"
-    return bytes(lines)
+    count = bisect_left(list(accumulate(_sizes(list(islice(waiting, PIECE // _RECORD))))), PIECE)
+    return _encoder.encode_lines([waiting.popleft() for _ in range(max(count, 1))])

@@ -40,6 +40,20 @@ def test_changes_are_there_at_once_and_after_a_restart(tmp_path: Path) -> None:
         assert (told.author, told.what, told.here, told.at_ms) == ("web2", "added", False, 1_800_000_000_000)
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_large_commit_keeps_its_place_and_its_time(tmp_path, restarts):
+    kept, many = ChangeLog(tmp_path, clock := Clock()), [f"{number:04}" for number in range(6000)]
+    kept.note("www", added(*many), here=False)
+    assert kept.due
+    clock.now += 60
+    kept.note("www", added("later"), here=True)
+    if restarts:
+        kept.write()
+        kept = ChangeLog(tmp_path, clock)
+    assert names(kept) == [*many, "later"]
+    assert names(kept, since=clock.now - 1) == ["later"]
+
+
 def test_a_path_selects_what_is_at_or_below_it(tmp_path: Path) -> None:
     kept = ChangeLog(tmp_path, Clock())
     kept.note("www", added("css", "css/a", "css2", "img/css"), here=True)
