@@ -470,7 +470,7 @@ class TreeStore:
         if request.paths is None and request.in_parts and not request.continues:
             with self._access.index_errors():
                 self._scans.begin()
-        with self._access.swapping() as swapper:
+        with self._access.held(), self._access.swapping() as swapper:  # held for the request's interludes
             beneath = swapper.beneath
             self._batches.interrupted.adopt(swapper)
             self._flag_closed_files(beneath)

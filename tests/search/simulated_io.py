@@ -92,9 +92,13 @@ class SimulatedWorker:
         timeline.at(self._begun_at, work)
 
     def meanwhile(self, awaited: object) -> None:
-        for order, work in list(takewhile(lambda one: one[0] != "STRICT", self._queued)):
+        for order, work in list(takewhile(lambda one: one[0] in ("YIELDING", "OVERTAKING"), self._queued)):
             if order == "OVERTAKING":
                 work(True)
+
+    def interlude(self) -> None:
+        for _, work in list(takewhile(lambda one: one[0] == "INTERLEAVED", self._queued)):
+            work(True)
 
     def _deliver(self, done: Callable[[T], None], result: T) -> None:
         self.waiting -= 1

@@ -57,7 +57,8 @@ def kept_back(store: TreeStore) -> api.KeptBack | None:
 class TreeExecutor:
     """Carries out disk work for one tree, in the order in which it was requested.
 
-    Only the staging of other batches may overtake: while a commit waits for its sync (decision 145).
+    Only the staging of other batches may overtake: while a commit waits for its sync (decision 145). Content is read
+    for peers within a scan of new directories, too.
     """
 
     def __init__(
@@ -333,6 +334,7 @@ class TreeExecutor:
             lambda _: api.ChunksRead(self.name, effect.key, tuple((r.index, None) for r in effect.reads)),
             urgency,
             Work.READ,
+            Order.INTERLEAVED if urgency is Urgency.AT_ONCE else Order.STRICT,
         )
 
     def _set_aside(self, effect: api.SetAside) -> None:

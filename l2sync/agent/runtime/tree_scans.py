@@ -127,8 +127,8 @@ class TreeScans:
         match effect:
             case ScanRequest() if not self._jobs.worker.closed:
                 self._forecaster.scan_begins(effect)
-                scan = partial(self._scan, replace(effect, being_sent=self._being_sent()))
-                self._jobs.post(Work.SCAN, scan, self._scanned, order=Order.YIELDING)
+                request = replace(effect, being_sent=self._being_sent(), interlude=self._jobs.worker.interlude)
+                self._jobs.post(Work.SCAN, partial(self._scan, request), self._scanned, order=Order.YIELDING)
             case ReadEvents():
                 self.after_events(partial(self._events_read, effect))
             case Reply(done, result):

@@ -31,6 +31,8 @@ class Order(Enum):
     """It waits, and may be overtaken."""
     OVERTAKING = auto()
     """It is done meanwhile, unless a strict one precedes it."""
+    INTERLEAVED = auto()
+    """As `STRICT`, but it is done in a `Worker.interlude` if it is the next."""
 
 
 class Job(NamedTuple):
@@ -53,7 +55,7 @@ def _log_error(error: Exception) -> None:
 
 
 class Worker:
-    """A thread with a queue of jobs, done one after another, except in `meanwhile`.
+    """A thread with a queue of jobs, done one after another, except in `meanwhile` and `interlude`.
 
     Call its other methods in the thread of trio's loop. ``done`` callbacks run there, too.
     """
@@ -62,7 +64,7 @@ class Worker:
         self._token = trio.lowlevel.current_trio_token()
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._overtaken = deque[Job | None]()
-        """Jobs that `meanwhile` has taken from the queue, and not done. They precede the queue."""
+        """Jobs that another one has taken from the queue, and not done. They precede the queue."""
         self._held: list[Result] = []
         """Results that have not been passed to the loop yet."""
         self._last: Callable[[], Any] | None = None
@@ -99,11 +101,23 @@ class Worker:
         while not awaited.done() and all(job and job.order is Order.YIELDING for job in self._overtaken):
             job = self._jobs.get()
             if job is not None and job.order is Order.OVERTAKING:
-                self._do(job)
-                with suppress(trio.RunFinishedError):  # the waiting job has to be finished
-                    self._tell()
+                self._do_within(job)
             elif job is not _WAKE:
                 self._overtaken.append(job)
+
+    def interlude(self) -> None:
+        """Within a long job: do the next jobs, as far as they are `Order.INTERLEAVED`."""
+        while not (self._overtaken or self._jobs.empty()):
+            job = self._jobs.get()
+            if job is not None and job.order is Order.INTERLEAVED:
+                self._do_within(job)
+            elif job is not _WAKE:
+                self._overtaken.append(job)
+
+    def _do_within(self, job: Job) -> None:
+        self._do(job)
+        with suppress(trio.RunFinishedError):  # the outer job has to be finished
+            self._tell()
 
     def call_in_loop(self, call: Callable[[T], None], argument: T) -> None:
         """From any thread: have a function called in the thread of trio's loop, unless the worker is ending."""

@@ -52,7 +52,8 @@ class Conclusions:
         self.concluded: set[TreePath] = set()
         """Paths that were compared with the index."""
         self.list_bytes = 0
-        """Bytes of the chunk lists that were read for this portion."""
+        self.kept_bytes = 0
+        """Bytes of the chunk lists that were read for this portion, and of the content that is kept for its sending."""
         self.opened: set[TreePath] = set()
         """Opened directories: the index knows them, and they may let in more people than before."""
         self.closed_unreadable: set[TreePath] = set()
@@ -107,7 +108,7 @@ class Conclusions:
 
     def _has_kept_inode(self, sighting: Sighting, before: Observation) -> bool:
         known = sighting.row.signature if sighting.row is not None else b""
-        if before.kind is not sighting.seen.kind or not signed_identity(known):
+        if before.kind is not sighting.seen.kind or before.target != sighting.seen.target or not signed_identity(known):
             return False
         if signed_identity(known) != signed_identity(sighting.signature):
             return False
@@ -225,6 +226,6 @@ class Conclusions:
     def take_portion(self) -> ScanResult:
         """Return what was found since the last call. The index has it before the scan goes on."""
         found, self.found = self.reportable(), ScanResult()
-        self.list_bytes = 0
+        self.list_bytes = self.kept_bytes = 0
         self.concluded.clear()  # the index has no links to new files
         return found

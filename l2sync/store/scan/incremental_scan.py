@@ -20,10 +20,11 @@ from .link_spool import links_last
 from .moved_directories import FoundMove
 from .scan_options import ScanOptions
 from .scan_result import ScanResult, packed_files
+from .scanned_content import MAX_BYTES
 from .scanner import Scanner
 
 PORTION = 2000
-"""Number of observations after which a portion ends. It may have up to 1,000 more."""
+"""Number of observations after which a portion ends. It may have up to 1,000 more, or fewer with much content."""
 _Portions = Generator[ScanResult, None, ScanResult]
 
 
@@ -78,10 +79,13 @@ class _Portioned(Scanner):
 
     def _portion_is_full(self) -> bool:
         found = self._conclusions.found
-        return self._in_portions and len(found.observations) + len(packed_files(found)) >= PORTION
+        is_many = len(found.observations) + len(packed_files(found)) >= PORTION
+        return self._in_portions and (is_many or self._conclusions.kept_bytes >= MAX_BYTES // 4)
 
     def _walk_in_portions(self, top: TreePath, seen: Owned) -> Iterator[ScanResult]:
         for _ in self._walking(top, seen):
+            if self._options.interlude is not None:
+                self._options.interlude()
             if self._portion_is_full():
                 self._ahead, self._unknown = set(), None  # the index changes between portions
                 yield self._conclusions.take_portion()

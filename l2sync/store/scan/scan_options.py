@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -31,7 +31,8 @@ class ScanOptions:
     discarded: Container[TreePath] = frozenset()
     deferred: Mapping[TreePath, Deferral] = field(default_factory=dict)
     logs: Logs = field(default_factory=dict)
-    """For these three, see `ScanRequest`."""
+    interlude: Callable[[], None] | None = None
+    """For these four, see `ScanRequest`."""
     restless: Container[TreePath] = ()
     """Files that have changed during every scan for long. They are read as they are (decision 76)."""
     overdue: Container[TreePath] = ()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import NamedTuple
@@ -34,6 +34,8 @@ class ScanRequest:
     """Paths whose last result the node did not get. It may have one that the index lacks, so any state is reported."""
     renamed: Set[TreePath] = frozenset()
     """The paths that have got their names by a rename. A directory among them may be a `MovedDirectory`."""
+    interlude: Callable[[], None] | None = None
+    """Called after each new directory of a scan in parts. It may use `TreeStore.read_chunks`."""
 
 
 class ScanReport(NamedTuple):

@@ -289,6 +289,7 @@ class ScanSession:
             discarded=self._discarded,
             deferred=request.deferred,
             logs=request.logs,
+            interlude=request.interlude,
             restless=rewrite_limit.deferred_for(request.deferred, rewrite_limit.PATIENCE),
             overdue=rewrite_limit.deferred_for(request.deferred, rewrite_limit.WITHHELD),
             blocked=self.blocked,

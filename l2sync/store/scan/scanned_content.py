@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from l2sync.base.time_units import SECOND
 
-MAX_BYTES = 64 << 20
+MAX_BYTES = 32 << 20
 LIFETIME = 5 * SECOND
 """After so long (ns) without a scan or a request, no peer is taking the content."""
 _EACH = 200
@@ -23,16 +23,17 @@ class ScannedContent:
         self._added = deque[list[bytes]]()
         self._size = self._used_at = 0
 
-    def add(self, content: Mapping[bytes, bytes]) -> None:
-        """Keep the content of some files."""
+    def add(self, content: Mapping[bytes, bytes]) -> int:
+        """Keep the content of some files. Returns the bytes that are new."""
         new = {chunks: data for chunks, data in content.items() if data and chunks not in self._content}
         self._content |= new
         self._added.append(list(new))
-        self._size += sum(map(len, new.values())) + _EACH * (len(new) + 1)
+        self._size += (size := sum(map(len, new.values()))) + _EACH * (len(new) + 1)
         self._used_at = time.monotonic_ns()
         while self._size > MAX_BYTES:
             self.take(oldest := self._added.popleft())
             self._size -= _EACH * (len(oldest) + 1)
+        return size
 
     def take(self, chunk_lists: list[bytes]) -> list[bytes | None]:
         """Remove and return the content with each of these chunk lists; None where it isn't kept."""

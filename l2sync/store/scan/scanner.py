@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator, Set
 from contextlib import suppress
 from itertools import compress, islice
 from typing import NamedTuple
@@ -141,22 +141,22 @@ class Scanner:
         ordered = sorted(wanted)
         siblings: dict[TreePath, list[bytes]] = {}
         named = tops.difference([path for path, sig in self._known.items() if not signed_inode(sig)])
-        for above, names in by_directory(filter(named.__contains__, ordered)):
-            siblings.setdefault(TreePath(above), []).extend(filter(None, names))
+        for directory, names in by_directory(filter(named.__contains__, ordered)):
+            siblings.setdefault(TreePath(directory), []).extend(filter(None, names))
         unchecked, absent = dict(siblings), set[TreePath]()
         for at, path in enumerate(ordered):
             if at % _MOST_ROWS == 0:
                 self._ahead, self._rows = tops.intersection(ordered[at : at + _MOST_ROWS]), None
             if path in absent or (path in self._visited and path not in self._directories) or self._covered(path):
                 continue
+            if path not in self._visited and (above := parent(path)) in self._directories:
+                self._compare_siblings(above, siblings, directories)
             if path not in self._visited:
                 if path not in tops:  # its directory was listed without it: it is gone, or the directory is
                     self._know(path)
                 self._scan_named(path, directories)
-                if (above := parent(path)) in self._reached and len(names := siblings.pop(above, [])) > 1:
-                    with suppress(OSError):  # each of them meets the same error, and reports it
-                        files = [(name, False) for name in names]
-                        self._compare_files(above, directories.get(above), files, read_signatures)
+                if above in self._reached:
+                    self._compare_siblings(above, siblings, directories)
                 if path in self._emptied and above in self._directories and len(unchecked.get(above, ())) >= _MANY:
                     with suppress(OSError):
                         absent |= self._vanished_files(above, directories.get(above), unchecked.pop(above))
@@ -164,6 +164,13 @@ class Scanner:
                 self._look_into(path, path in self._known, self._directories[path])
         self._search_opened()
         return wanted
+
+    def _compare_siblings(self, path: TreePath, named: dict[TreePath, list[bytes]], directories: Directories) -> None:
+        """Compare the named files of a scanned directory together, once."""
+        if len(names := named.pop(path, [])) > 1:
+            with suppress(OSError):  # each of them meets the same error, and reports it
+                self._reach(path, directories)
+                self._compare_files(path, directories.get(path), [(name, False) for name in names], read_signatures)
 
     def _skip_moves(self, moves: Iterable[FoundMove]) -> None:
         """Leave out the old and new paths of moved directories. Call it before the scan, and `_report_moves` after."""
@@ -439,7 +446,7 @@ class Scanner:
             done = [child for child, sig in present.items() if known.get(child) == sig]
             small = (child for child, sig in present.items() if signed_size(sig) <= MAX_SMALL_FILE)
             unread = {child: files[child] for child in small if known.get(child) != present[child]}
-            rows = {child: row for child, row in self._index.rows(unread).items() if row.alive}
+            rows = {child: row for child, row in self._rows_of(unread.keys()).items() if row.alive}
         done += self._small_files.read(fd, unread, rows) if unread else ()
         if self._whole_tree_lookup is None:
             self._visited.update(done)
@@ -506,13 +513,16 @@ class Scanner:
         self._changes.read(path, kind, status, directory, row)
 
     def _row(self, path: TreePath) -> Row | None:
-        """The index's row of a path. Those of the next paths are read at once, which takes far less time."""
-        if path not in self._ahead:
-            return self._index.row(path)
+        return self._rows_of({path}).get(path) if path in self._ahead else self._index.row(path)
+
+    def _rows_of(self, paths: Set[TreePath]) -> dict[TreePath, Row]:
+        """The index's rows of some paths. Those of the next paths are read at once, which takes far less time."""
+        if not paths or not self._ahead.issuperset(paths):
+            return self._index.rows(paths)
         if self._rows is None:
             self._rows = self._index.rows(self._ahead)
-        self._ahead.discard(path)
-        return self._rows.get(path)
+        self._ahead.difference_update(paths)
+        return {path: row for path in paths if (row := self._rows.get(path)) is not None}
 
     def _left_alone(self, path: TreePath) -> bool:
         """Whether the path is a FIFO or device that was kept in sync before the options changed.

@@ -66,7 +66,7 @@ class SmallFileReader:
                 del read[sighting.seen.path]
             self._conclude({path: one[:2] for path, one in read.items()})
             if content is not None:
-                content.add({chunks: data for _, _, chunks, data in read.values()})
+                self._conclusions.kept_bytes += content.add({chunks: data for _, _, chunks, data in read.values()})
         return done
 
     def _conclude(self, files: dict[TreePath, tuple[bytes, bytes]]) -> None:

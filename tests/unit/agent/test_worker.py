@@ -129,3 +129,25 @@ async def test_a_request_that_goes_on_after_the_end_meets_ending() -> None:
     with pytest.raises(Ending):
         await b.worker.run(lambda: b.did.append("late"))
     assert not b.did
+
+
+@pytest.mark.parametrize("between", [None, Order.STRICT, Order.YIELDING])
+async def test_an_interlude_does_the_next_jobs_and_keeps_their_order(between):
+    async with bench() as b:
+        may_end = threading.Event()
+
+        def scan():
+            b.held_up.wait(60)
+            b.worker.interlude()
+            may_end.wait(60)
+
+        b.worker.post(scan, lambda _: b.told.append("scan"))
+        b.post("first", order=Order.INTERLEAVED)
+        if between is not None:
+            b.post("between", order=between)
+        b.post("second", order=Order.INTERLEAVED)
+        b.held_up.set()
+        expected = ["first", "second", "scan"] if between is None else ["first", "scan", "between", "second"]
+        await until(lambda: b.told == expected[: expected.index("scan")])
+        may_end.set()
+        await until(lambda: b.told == expected)
