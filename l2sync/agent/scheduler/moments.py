@@ -8,6 +8,7 @@ from l2sync.modtree import ROOT, Kind, Observation, TreePath, ancestors, parent
 from l2sync.modtree.order import Change, Moment
 from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.modtree.paths import parents
+from l2sync.modtree.rights_version import ChangedInPlace
 from l2sync.store import Naming, ScanResult
 
 from .records import NameEvent, Record
@@ -45,7 +46,8 @@ class _Classifier:
         above = self.last_rename(parent(path)) if path else None
         own = self._renamed_at(path) if path in self._records or path in self._found.moved else None
         renamed = own is not None or above is not None
-        if own is None and seen.kind is _LINK:
+        # A new owner points a link nowhere else. Else `chown -R` would send nothing before all of it is scanned.
+        if own is None and seen.kind is _LINK and (renamed or self._event(path) or type(seen) is not ChangedInPlace):
             event = self._event(path)
             is_younger = above is None or seen.mtime_ns - self._epoch > above.heard  # chown changes only the ctime
             own = self._moment(path, event) if event is not None or is_younger else None

@@ -10,6 +10,7 @@ from collections.abc import Collection, Container, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cache
+from itertools import islice
 from typing import NamedTuple
 
 from l2sync.base.backoff import Backoff
@@ -18,6 +19,7 @@ from l2sync.base.transitions import Transitions
 from l2sync.modtree import TreePath, ancestors
 from l2sync.store import Debouncer, Naming
 from l2sync.store.scan.scan_result import Deferral, Delay, Logs
+from l2sync.store.watch.debounce import first_due
 
 WHOLE = TreePath(b"/")
 """The key of the record that stands for every path of the tree. It is no valid path."""
@@ -30,6 +32,8 @@ _MAX_UNSETTLED = 3 * SECOND
 """For how long a path may hold up pointers that has no new reports, but that scans keep deferring."""
 _MIN_POLL, _MAX_POLL = 20 * MS, SECOND
 """The limits of the time after which a deferred path is scanned again without a report."""
+PORTION = 3000
+"""The most paths in a scan of which none has got or lost its name. Peers apply one portion while the next is read."""
 
 
 class Reason(Enum):
@@ -120,6 +124,8 @@ class PendingPaths:
         """As the last scan has returned them. A log has no record between its writes, because it is in sync then."""
         self.discarded: set[TreePath] = set()
         """The paths whose results were not used since the last scan began. See `ScanRequest`."""
+        self._deferred: dict[TreePath, Record] = {}
+        """At least the records that have a deferral. Each loses that before it ends."""
         self._name_events = 0
         self.max_paths: int | None = None
         """The most paths in one scan, after a scan of more has failed. So the path that causes it is isolated."""
@@ -195,7 +201,9 @@ class PendingPaths:
 
     def due(self, now: int) -> list[TreePath]:
         """Take the paths that have settled, and those that a rename among them would wait for. Scan them next."""
-        found = self.timers.due(now)
+        found = first_due(self.timers, now, PORTION)
+        if len(found) == PORTION and self._has_name_event(found):
+            found += self.timers.due(now)
         records = [(path, self.records[path]) for path in found]
         # A path that has failed alone is scanned alone, so that it doesn't make the scan of others fail.
         suspects = [path for path, record in records if record.failures]
@@ -207,13 +215,19 @@ class PendingPaths:
         renamed = max((event.heard for event in events if event.naming is Naming.RENAMED), default=None)
         return found if renamed is None else list({*found, *self.complete_by(renamed)})
 
-    def reported_by(self, until: int) -> list[TreePath]:
+    def _has_name_event(self, paths: Iterable[TreePath]) -> bool:
+        """If so, other paths have to be scanned with these: a move is only recognised by both of its names."""
+        return any(self.records[path].name_event is not None for path in paths)
+
+    def reported_by(self, until: int, in_portions: bool = False) -> list[TreePath]:
         """The paths that a scan is owed for reports up to this time, settled or not.
 
         Those whose scan fails are left out: they are not tried more often because somebody waits.
         """
-        owed = (path for path, one in self.records.items() if one.since <= until and not one.failures)
-        return [path for path in owed if path != WHOLE and self.records[path].reason is not Reason.ORDERED]
+        unscanned = ((path, one) for path, one in self.records.items() if one.reason is not Reason.ORDERED)
+        owed = (path for path, one in unscanned if one.since <= until and not one.failures and path != WHOLE)
+        first = list(islice(owed, PORTION))
+        return first if in_portions and not self._has_name_event(first) else [*first, *owed]
 
     def complete_by(self, until: int) -> list[TreePath]:
         """The paths that may have been complete at this time, and that a scan could read now."""
@@ -239,7 +253,8 @@ class PendingPaths:
 
     def deferrals(self) -> dict[TreePath, Deferral]:
         """The last outcome of each deferred path."""
-        return {path: one.deferral for path, one in self.records.items() if one.deferral is not None}
+        self._deferred = {path: one for path, one in self._deferred.items() if one.deferral is not None}
+        return {path: one.deferral for path, one in self._deferred.items() if one.deferral is not None}
 
     # --- scans ------------------------------------------------------------------------------------
 
@@ -305,7 +320,7 @@ class PendingPaths:
     def _defer(self, path: TreePath, record: Record, deferral: Deferral, now: int) -> None:
         reason, retried = _DEFERRED[deferral.delay], record.deferral is not None
         record.enter(reason)
-        record.deferral, record.attributes_only = deferral, False
+        record.deferral, record.attributes_only, self._deferred[path] = deferral, False, record
         rest = _MAX_POLL if reason is Reason.HASHING else _MIN_POLL
         if reason is Reason.HASHING:
             record.complete = min(record.complete, now)

@@ -29,7 +29,7 @@ from .api import Done, Effect, Paths, ReadEvents, Reply, TreeView
 from .barrier import HeldResults
 from .moments import classify
 from .own_writes import OwnWrites
-from .records import NEVER, PendingPaths, Reason, Record
+from .records import NEVER, PORTION, PendingPaths, Reason, Record
 
 BLIND_INTERVAL = 10 * SECOND
 """How often the whole tree is scanned while the kernel can't watch all of it. If a scan takes long, less often."""
@@ -140,6 +140,10 @@ class Scheduler:
         self._hashed = False
         self._bulk_began, self._rest_until = -NEVER, 0
         """When the last scan began, if it found `BULK` changes; and until when settled paths wait."""
+        self._follows_portion = False
+        """Whether the last scan has left settled paths to the next."""
+        self.found = 0
+        """The number of changes that all scans have found."""
         self._logs, self._poll_at = set[TreePath](), 0
         """All that were logs since the last poll, and the time of the next."""
         self._last_whole: tuple[int, int] | None = None
@@ -292,7 +296,7 @@ class Scheduler:
             return None
         if self._wants_whole(now):
             return now + _POLL if self._view.has_backlog() else now
-        if self._view.index_lags():
+        if self._waits_for_node():
             return now + _POLL
         flush, poll = self._flush_at if self._flushes else None, self._poll_at if self._logs else None
         settled = self.pending.timers.next_deadline()
@@ -357,13 +361,17 @@ class Scheduler:
             if self.held.barrier is not None:  # each commit that meets a held change asks for a scan, without end
                 paths.update(self.pending.complete_by(self.held.barrier))
             self._begin(paths | unlisted, requests, now, any(one.at_once for one in requests))
-        elif not (whole or paused or self._view.index_lags()):  # else a busy file would make the lag grow for ever
+        elif not (whole or paused or self._waits_for_node()):
             self._begin_due(now)
+
+    def _waits_for_node(self) -> bool:
+        """Else a busy file would make the index lag for ever, and no portion would be sent before the last is read."""
+        return self._view.index_lags() or (self._follows_portion and self._view.has_backlog())
 
     def _begin_due(self, now: int) -> None:
         if self._flushes and now >= self._flush_at:
             self._flush_at = now + _FLUSH_RETRY
-            if paths := self.pending.reported_by(max(self._flushes.values()))[: self.pending.max_paths]:
+            if paths := self.pending.reported_by(max(self._flushes.values()), True)[: self.pending.max_paths]:
                 self._begin(paths, [], now, at_once=True)
                 return
         paths = [] if self.held.barrier is None else self.pending.complete_by(self.held.barrier)
@@ -401,6 +409,7 @@ class Scheduler:
         assert report is not None
         scan.parts += 1
         scan.found += len(report.observations)
+        self.found += len(report.observations)
         if self._view.paused() is not None:
             self._end(scan, scan.found, now)
             return
@@ -466,11 +475,12 @@ class Scheduler:
         self.pending.meet(scan.records, [*scan.deferred, *(held.keys() & scan.held)], scan.began)
         if scan.paths is None:
             self._last_whole = scan.began, now - scan.began
-        if scan.found >= BULK and scan.began - self._bulk_began < 2 * BULK_INTERVAL:
+        self._follows_portion = scan.paths is not None and len(scan.paths) == PORTION
+        if scan.found >= BULK and scan.began - self._bulk_began < 2 * BULK_INTERVAL and not self._follows_portion:
             self._rest_until = scan.began + BULK_INTERVAL
         self._bulk_began = scan.began if scan.found >= BULK else -NEVER
         if scan.at_once:
-            self._flush_at = now + _FLUSH_RETRY
+            self._flush_at = now if self._follows_portion else now + _FLUSH_RETRY
         failed = isinstance(result, Exception)
         replies = [Reply(one.done, result) for one in scan.requests if one.done is not None]
         (self._effects if failed else self._replies).extend(replies)

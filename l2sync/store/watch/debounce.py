@@ -53,8 +53,11 @@ class Debouncer:
 
     def due(self, now: int) -> list[TreePath]:
         """Remove and return the paths that have settled, or have been written for too long."""
-        found, deadlines = [], dict[tuple[int, int, int], int]()  # paths of one read have the same times
-        while self._heap and self._heap[0][0] <= now:
+        return self._due(now, None)
+
+    def _due(self, now: int, limit: int | None) -> list[TreePath]:
+        found, deadlines = list[TreePath](), dict[tuple[int, int, int], int]()  # paths of one read have the same times
+        while self._heap and self._heap[0][0] <= now and len(found) != limit:
             _, path = heapq.heappop(self._heap)
             times = self._times.get(path)
             if times is None:
@@ -88,3 +91,8 @@ class Debouncer:
     def _deadline(self, first: int, last: int, rest: int) -> int:
         at = min(last + rest, first + max(self._most, rest))
         return -(-at // _GRID) * _GRID if rest else at
+
+
+def first_due(timers: Debouncer, now: int, limit: int) -> list[TreePath]:
+    """As `Debouncer.due`, but at most ``limit`` paths. It is no method, because `Debouncer` is exported."""
+    return timers._due(now, limit)  # noqa: SLF001

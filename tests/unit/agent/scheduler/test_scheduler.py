@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from l2sync.agent.scheduler.records import PORTION
 from l2sync.agent.scheduler.scheduler import BULK, BULK_INTERVAL, MAX_UNSENT, STALL
 from l2sync.base.time_units import MS, SECOND
 from l2sync.modtree import Kind
@@ -49,6 +50,29 @@ def test_a_command_that_keeps_changing_many_paths_gets_few_scans(count, scans):
         bench.run(15 * MS)
     bench.run(BULK_INTERVAL + 100 * MS)
     assert len(bench.scans) in scans and bench.node == bench.disk
+
+
+@pytest.mark.parametrize("flush", [False, True])
+@pytest.mark.parametrize(("naming", "sizes"), [(None, [PORTION, PORTION, 1]), (Naming.RENAMED, [2 * PORTION + 1])])
+def test_many_paths_are_scanned_in_portions_unless_names_have_changed(flush, naming, sizes):
+    bench, replies = Bench(), []
+    paths = frozenset(b"%d" % number for number in range(2 * PORTION + 1))
+    bench.scheduler.touched(Touched(paths, named=dict.fromkeys(paths, naming) if naming else {}), bench.now)
+    if flush:
+        bench.scheduler.flush(replies.append, bench.now)
+    bench.run(60 * MS)
+    assert [len(scan.paths) for scan in bench.scans] == sizes and len(replies) == flush
+
+
+def test_the_next_portion_waits_until_the_node_has_taken_the_last():
+    bench = Bench()
+    bench.scheduler.touched(Touched(frozenset(b"%d" % number for number in range(PORTION + 1))), bench.now)
+    bench.backlog = True
+    bench.run()
+    assert len(bench.scans) == 1
+    bench.backlog = False
+    bench.run()
+    assert len(bench.scans) == 2
 
 
 def test_the_events_of_own_commits_wait_longer():
