@@ -20,6 +20,8 @@ from .disk_jobs import DiskJobs
 
 _DELAY = SECOND
 """Scans that end sooner (ns) get no forecast. It is also the least time between two walks."""
+_FAST, _FAST_DELAY = 3000, 5 * SECOND
+"""A scan that finds so many changes in each `_DELAY` gets no walk for that long: it would slow the scan by a tenth."""
 _PAUSE_FACTOR = 30
 """The pause after a walk is so many times as long as the walk."""
 _GROUP_FILES, _GROUP_BYTES = 128, 4 << 20
@@ -41,6 +43,8 @@ class Forecaster:
         """Ends the walk; None if there is none."""
         self._has_reported = False
         self._request = _NO_SCAN
+        self._began = self._found = 0
+        """When the scans began (ns), and `Scheduler.found` when a walk was last considered."""
 
     def scan_begins(self, request: ScanRequest) -> None:
         """Note the paths of a scan."""
@@ -53,10 +57,11 @@ class Forecaster:
         if self._jobs.paused_reason is not None or not any(one.reason in _AT_WORK for one in records.values()):
             self._end()
         elif self.deadline is None:
-            self.deadline = now + _DELAY
+            self.deadline, self._began, self._found = now + _DELAY, now, self._scheduler.found
         elif now >= self.deadline:
-            self.deadline = now + _DELAY
-            if WHOLE in records:  # a walk would take as long as that scan
+            is_fast = self._scheduler.found - self._found >= _FAST and now - self._began < _FAST_DELAY
+            self.deadline, self._found = now + _DELAY, self._scheduler.found
+            if WHOLE in records or is_fast:  # a walk would take as long as that scan, or slow it
                 self._report(ScanForecast(self._jobs.name, complete=False))
             elif self._cancel is None and not self._scheduler.own_writes.many(now):
                 self._begin(now)
