@@ -41,6 +41,8 @@ def superseding_entries(shared: SharedTree, entries: Iterable[Entry]) -> list[En
     """Those of another node's entries for which what stands at their paths goes aside."""
     is_new = not shared.receives_only and (shared.first_merge is not None or _has_lost_state(shared))
     listed = PackedEntries.of(entries)
+    if not (is_new or True in listed.deleted or any(as_written(entry).deleted for entry in listed.exceptions)):
+        return []
     deleted = listed.packed().deleted_paths()
     authors = zip(deleted, inspect_small(packed_at(shared.tree, deleted))[3], strict=True)
     found = {path for path, author in authors if author is None or host_of(author) != author}

@@ -15,11 +15,11 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 def blind_replacements(ctx: Context, shared: SharedTree, entries: PackedEntries) -> frozenset[TreePath]:
     """The entries' paths that are directories with content which the author excludes, and will never hear of."""
-    authors = {peer.name: peer for peer, _ in ctx.sharing(shared) if not shared.parts.is_covered_by(peer)}
-    if not authors:
-        return frozenset()
     listed = entries.unpacking_at(set(shared.tree.with_children(entries.paths))).exceptions
-    files = (entry for entry in listed if entry.kind not in (Kind.DIR, Kind.TOMBSTONE) and entry.host in authors)
+    if not (files := [entry for entry in listed if entry.kind not in (Kind.DIR, Kind.TOMBSTONE)]):
+        return frozenset()
+    authors = {peer.name: peer for peer, _ in ctx.sharing(shared) if not shared.parts.is_covered_by(peer)}
+    files = [file for file in files if file.host in authors]
     return frozenset(file.path for file in files if any(shared.parts.hidden_from(authors[file.host], file.path)))
 
 

@@ -133,6 +133,8 @@ class CommitDirectories:
         assert status is not None, "what is judged to stand was seen"
         mode, uid, gid = owner_of(status)
         former, wanted = Access.of(job.before or entry)._replace(mode=mode, uid=uid, gid=gid), Access.of(entry)
+        if former == wanted:
+            return
         now = next((step for step in _narrower(former, wanted) if _admits_common_users(step, former, wanted)), former)
         if now != wanted and lets_more_through(wanted, former):
             self._unclosed[job.path] = wanted, former  # a failure or a crash brings these back
