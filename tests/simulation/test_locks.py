@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from l2sync.modtree import tree_path
 from l2sync.node.api import FlushRequest, LockRequest, UnlockRequest
+from l2sync.node.send.batch_pacing import BatchPacing
 from tests.rig.world import MS, SECOND, Host, World
 
 from .test_world import contents, settled, started
@@ -104,6 +105,22 @@ def test_whatever_its_host_changes_elsewhere_many_changes_under_a_lock_stop_nobo
     unlock(world, holder, held)
     settled(world)
     assert len(contents(holder)) == 9
+
+
+def test_new_rights_of_many_files_lock_their_directories_and_not_each_file(monkeypatch):
+    world = started(2)
+    host, locked = world.hosts[0], []
+    paths = [host.disk.write(b"site/%d" % number, bytes([number]) * 60_000, world.now) for number in range(200)]
+    world.touch(host, tree_path(b"site"))
+    settled(world)
+    monkeypatch.setattr(BatchPacing, "carries", lambda *_: 1 << 20)
+    request = host.node.cluster.lock
+    monkeypatch.setattr(
+        host.node.cluster, "lock", lambda tree, paths, *more: locked.extend(paths) or request(tree, paths, *more)
+    )
+    world.touch(host, *[host.disk.chmod(path, 0o664) for path in paths])
+    settled(world)
+    assert locked == [b"site"]
 
 
 def test_what_a_dead_agent_held_is_granted_when_its_command_has_had_time_to_end() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterable
 from itertools import compress
 
@@ -12,6 +13,7 @@ from l2sync.native.batch_loops import hash_each
 _MOST_BYTES = 16 << 20
 _MOST_PATHS = 100_000
 _MOST_CHUNKS = 100_000
+_CHUNK = struct.Struct(f"!{CHUNK_RECORD - 4}sI")
 _DIGEST = len(digest_of(b""))
 
 
@@ -28,6 +30,13 @@ class DeltaBases:
     def has(self, chunk: bytes) -> bool:
         """Whether all receivers have a chunk with this hash."""
         return chunk in self._chunks
+
+    def unknown_bytes(self, entries: PackedEntries) -> int:
+        """The bytes of the entries' content that receivers may lack."""
+        if not self._chunks:
+            return sum(entries.sizes)
+        chunks = _CHUNK.iter_unpack(b"".join(compress(entries.chunks, entries.sizes)))
+        return sum([length for digest, length in chunks if digest not in self._chunks])
 
     def note(self, old: Entry | None) -> None:
         """This entry is about to be replaced or deleted."""
