@@ -100,6 +100,8 @@ class Record:
     writing: bool = False
     """Whether it is deferred and open for writing. Then it is complete at its next report at the earliest."""
     name_event: NameEvent | None = None
+    source: TreePath | None = None
+    """The name that it had before its unscanned renames."""
     deferral: Deferral | None = None
     failures: int = 0
     error: str = ""
@@ -158,11 +160,25 @@ class PendingPaths:
         self._touch(WHOLE, now).retry_at = 0
 
     def note_names(self, named: Mapping[TreePath, Naming], now: int) -> None:
-        """Add the name events of reported paths, in their order."""
+        """Add the name events of reported paths, in their order. That of a rename's new name precedes the old one's.
+
+        Renames in a row count as one while the first name is pending. Else its deletion would precede the last name.
+        """
+        new: Record | None = None
         for number, (path, naming) in enumerate(named.items(), self._name_events + 1):
             if (record := self.records.get(path)) is not None:
-                record.name_event = NameEvent(now, number, naming)
+                source, record.source, record.name_event = record.source, None, NameEvent(now, number, naming)
+                if new is not None and naming is Naming.REMOVED:
+                    new.source = source if source is not None and self._is_removed(source) else path
+                    if new.source != path:
+                        self.report([new.source], now)
+                        self.records[new.source].name_event = record.name_event
+            new = record if naming is Naming.RENAMED else None
         self._name_events += len(named)
+
+    def _is_removed(self, path: TreePath) -> bool:
+        event = record.name_event if (record := self.records.get(path)) is not None else None
+        return event is not None and event.naming is Naming.REMOVED
 
     def lost_events(self, now: int) -> None:
         """Note that events up to now may be missing. One scan of the whole tree follows, however often that happens."""

@@ -75,6 +75,16 @@ def test_the_next_portion_waits_until_the_node_has_taken_the_last():
     assert len(bench.scans) == 2
 
 
+def test_the_first_and_the_last_name_of_renames_in_a_row_are_scanned_together():
+    bench = Bench()
+    for old, new in (b"a", b"b"), (b"b", b"c"), (b"c", b"d"):
+        named = {new: Naming.RENAMED, old: Naming.REMOVED}
+        bench.scheduler.touched(Touched(frozenset(named), named=named), bench.now)
+        bench.run(30 * MS)
+    bench.run()
+    assert [scan.paths >= {b"a", b"d"} for scan in bench.scans if not scan.paths.isdisjoint({b"a", b"d"})] == [True]
+
+
 def test_the_events_of_own_commits_wait_longer():
     bench = Bench(0)
     placing = bench.scheduler.own_writes.begin([b"d/ours"], bench.now)
