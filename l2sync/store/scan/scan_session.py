@@ -203,7 +203,7 @@ class ScanSession:
     ) -> ScanReport:
         """Record a scan of some paths, or repeat it with more paths if its result can't stand alone."""
         if found.too_little:
-            return self._in_one(beneath, request, None)
+            return self._in_one(beneath, request, paths if moves else None)
         if names := self._unrecorded_names(found) - paths:
             return self._in_one(beneath, request, names.union(paths))
         self._report_gone(paths, found, beneath)

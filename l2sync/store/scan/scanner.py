@@ -179,7 +179,7 @@ class Scanner:
             self._visited.update((move.seen.path, move.seen.source))
 
     def _report_moves(self, moves: Iterable[FoundMove], directories: Directories) -> None:
-        """Report moved directories. If anything above one is unusual, the whole tree has to be scanned instead."""
+        """Report moved directories. If anything above one is unusual, the scan has to be repeated without moves."""
         for seen, signatures in moves:
             self._conclusions.conclude_new({seen.path: (signatures[0], seen)})
             try:
