@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from .disk import State, View, ancestors, is_copy, is_stashed, original_name
 from .exemptions import Exemption
+from .permissions import grants
 
 Change = tuple[str, State | None, State | None]
 """A path, and what stood there before and after."""
@@ -265,7 +266,8 @@ class Record:
         unseen = [one for one in alike if not act.follows(one)]
         merged = [act, *(one for one in alike if any(map(one.is_concurrent, unseen)))]
         rivals = (other for other in self.by_path[act.path] if other.after and other.is_concurrent(act))
-        if act.is_of_rights and any(other.after.kind != act.after.kind for other in rivals):
+        only_grants = act.before is not None and grants(act.before) <= grants(act.after)
+        if (act.is_of_rights or only_grants) and any(other.after.kind != act.after.kind for other in rivals):
             merged += (other for other in alike if other.after == act.before)  # a grant beside a replacement is lost
         return [*(one.after for one in merged), *(state for one in alike for state in self.withheld.get(one, ()))]
 
