@@ -444,7 +444,7 @@ class Joining(Judge):
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         before = {path: state for path, state, _ in changes}
         for act in arrived:
-            if act in self.record.found and act.after is not None:
+            if act in self.record.found and act.after is not None and not self._was_made_again(act):
                 old = before[act.path]
                 others = [other for other in self.record.by_path[act.path] if other.after == old]
                 settled = [one for one in others if one.number < act.number and one not in self.record.found]
@@ -452,6 +452,12 @@ class Joining(Judge):
                 standing = [one for one in standing if old is not None and self.world.was_everywhere(one, act.time)]
                 doubt = next(filter(None, map(self.record.void.get, standing)), self.by_0_2_0(act.time, host.number))
                 self.check(not standing, f"{act}, of a new host, has replaced {old} on {host.name}", doubt)
+
+    def _was_made_again(self, act: Act) -> bool:
+        """Whether a user of that host has removed the cluster's version, and then made the same state anew."""
+        later = [one for one in self.record.by_path[act.path] if one.host == act.host and one.number > act.number]
+        removals = [one.number for one in later if one.after is None and one.before != act.after]
+        return bool(removals) and any(one.after == act.after and one.number > removals[0] for one in later)
 
 
 class Order(Judge):
