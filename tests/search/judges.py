@@ -968,7 +968,16 @@ class Together(Judge):
                     doubt = Exemption.MADE_ELSEWHERE
                 fault = f"{host.name} has the renamed {directory.path} without {act}"
                 is_passed = may_fail and self.is_listed_as_failing(act)
+                is_passed = is_passed or self._leads_to_a_failure(act, self._content[directory])
                 yield is_passed or not self.record.is_behind(host.number, act), fault, doubt
+
+    def _leads_to_a_failure(self, act: Act, others: list[Act]) -> bool:
+        """Whether it is a link to a file whose owner can't be looked up (docs/limits.md, "Stuck files")."""
+        if act.after is None or act.after.kind != "link":
+            return False
+        target = posixpath.normpath(posixpath.join(posixpath.dirname(act.path), act.after.content))
+        files = (one for one in others if one.path == target and self.world.names.excuse(one))
+        return any(map(self.is_listed_as_failing, files))
 
     def _has_lost_its_old_name(self, directory: Act) -> bool:
         """Whether a user has put something else at a renamed directory's old name. Then a scan sees no rename."""
