@@ -141,7 +141,7 @@ class DiskHistory:
             len(old) < self._least
             or (
                 len(old.keys() - later) * 100 > self._percent * len(old)
-                and not self._moments[first].removed.isdisjoint(old)
+                and not (self._moments[first].removed - later).isdisjoint(old)
             )
             for old in self._between(self._moments[first].time - MINUTE - self._lag, until - MINUTE)
         )
