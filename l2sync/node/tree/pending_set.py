@@ -223,8 +223,10 @@ class PendingSet:
             self._uncount(record.source.session)
             record.source = source
             self.sessions[source.session] += 1
-        if wait is not None and is_staged and (wait.reason not in FAULTS or wait.is_due(source.arrived_at)):
-            record.wait = None
+        if wait is not None and is_staged:
+            # The comparison for an opening makes the peer send again, so a path that keeps changing needs its back-off.
+            backs_off = wait.reason in FAULTS or (wait.reason is Reason.CHANGED and not wait.is_brief)
+            record.wait = wait if backs_off and not wait.is_due(source.arrived_at) else None
 
     def set_wait(self, record: Record, wait: Wait) -> None:
         """Give a record its reason."""
