@@ -132,7 +132,7 @@ from l2sync.cli.demo.lab import Lab
 with Lab(1) as lab:
     lab.hosts[0].popen(["sleep", "600"], stdout=-3)
     print(lab.name, flush=True)
-    time.sleep(600)
+    for _ in range(600): time.sleep(1)
 """
 
 
@@ -166,7 +166,7 @@ def test_what_a_killed_process_left_is_swept(child: subprocess.Popen[str]) -> No
     assert namespaces(name) == []
 
 
-KEEPER = CHILD.replace("time.sleep(600)", "lab.keep()")
+KEEPER = CHILD.replace("for _ in range(600): time.sleep(1)", "lab.keep()")
 
 
 def test_a_lab_that_is_kept_stays_until_asked_for() -> None:
