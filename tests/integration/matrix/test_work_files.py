@@ -61,7 +61,8 @@ def assert_held_and_undone(cluster: Cluster, mistake: str) -> None:
     writer, other, _ = cluster.agents
     before = judge.snapshot(other.tree)
     time.sleep(2)  # a restore also takes back the deletions of the two seconds before (docs/limits.md)
-    run(writer, mistake)
+    with writer.stopped():  # else it may count the new files before the deletions, which are then a smaller share
+        run(writer, mistake)
     assert wait(lambda: holders(cluster) == [writer.number])
     done = other.ask("restore", "www")
     assert done.returncode == 0, done.stderr
