@@ -59,6 +59,8 @@ def test_a_new_directory_is_complete_when_it_appears(made, place):
     wanted = inodes(release).keys()
     made.start()
     made.flush()
+    (a.tree / "first link").symlink_to("nothing")  # it arrives once b has caught up. Until then, all links wait
+    made.flush()
     with INotify() as watch:
         watch.add_watch(b.tree, flags.CREATE | flags.MOVED_TO)
         release.rename(a.tree / "release")
