@@ -28,7 +28,7 @@ from l2sync.schema.requests import ChangeRecord, ChangesTold
 FILE_NAME = "changes.jsonl"
 MOST_BYTES = 8 << 20
 """The largest size of a file. There are two, so at least nearly this much is kept."""
-MOST_WAITING = 24 << 20
+MAX_BUFFERED = 24 << 20
 """The most bytes of changes that wait to be written. One commit may have as many as the files can keep."""
 MOST_RECENT = 1 << 20
 """The most bytes of recent changes in memory, from which `l2sync log --follow` is answered."""
@@ -175,7 +175,7 @@ class ChangeLog:
             ]
             sizes = _sizes(records)
             before = list(accumulate(sizes, initial=0))
-            count = min(len(records), bisect_left(before, MOST_WAITING - self.waiting.bytes))
+            count = min(len(records), bisect_left(before, MAX_BUFFERED - self.waiting.bytes))
             self._missed += len(records) - count
             if count:
                 self._number = records[count - 1].number

@@ -301,8 +301,8 @@ class PendingPaths:
 
         @cache
         def since_of(directory: TreePath) -> int:
-            leading = (scanned[one].since for one in (directory, *ancestors(directory), WHOLE) if one in scanned)
-            return min(leading, default=NEVER)
+            times = (scanned[path].since for path in (directory, *ancestors(directory), WHOLE) if path in scanned)
+            return min(times, default=NEVER)
 
         for path in paths:
             since = min(since_of(TreePath(path.rpartition(b"/")[0])), scanned[path].since if path in scanned else NEVER)

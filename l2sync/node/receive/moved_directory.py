@@ -24,7 +24,7 @@ def planned_move(shared: SharedTree, plan: Plan, tops: Sequence[Record], digest:
         return None
     new, gone = (record.entry for record in tops)
     above = (shared.tree.get(parent(entry.path)) for entry in (new, gone))
-    if not all(one is not None and one.kind is Kind.DIR and not one.lingers for one in above):
+    if not all(entry is not None and entry.kind is Kind.DIR and not entry.lingers for entry in above):
         return None
     move = derive_move(shared.tree, new, gone, digest)
     return move if move is not None and plan.admits_move(move) else None

@@ -424,7 +424,7 @@ class BatchComposer:
 
 
 def _last_part(shared: SharedTree) -> NextBatch:
-    """The batch that ends a unit. It has no entries, so it locks a path that the first part has locked."""
+    """The batch that ends a unit. It has no entries, so it locks the unit's first directory."""
     paths = list[bytes](islice(shared.unsent.subtrees.sent, 1))
     return NextBatch(NO_ENTRIES, [pack_part(shared.unsent.subtrees.end())], paths or [ROOT], True, Lane.ORDINARY, False)
 

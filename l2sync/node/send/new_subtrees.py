@@ -50,7 +50,7 @@ def ordinary_part(
     elif all(inside):
         return entries, subtrees.add_part(entries)
     shared.unsent.named.update(dict.fromkeys(compress(entries.paths, inside), is_fresh))
-    return NO_ENTRIES if subtrees.is_due else entries.select([not one for one in inside]), None
+    return NO_ENTRIES if subtrees.is_due else entries.select([not is_inside for is_inside in inside]), None
 
 
 def links_of_unit(shared: SharedTree) -> int:

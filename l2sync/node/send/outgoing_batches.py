@@ -46,7 +46,7 @@ _BURST = 1600 << 10
 _LOOK_AGAIN = 100_000_000
 _REMIND = 5_000_000_000
 
-_MOST_SERVED = MAX_PARTS + 8
+_MAX_SERVED = MAX_PARTS + 8
 """The most released batches that are kept although their receivers have all content, and only have to commit it."""
 
 
@@ -341,7 +341,7 @@ class OutgoingBatches(Component):
             batch.released_at = self.released_at[batch.shared.name] = now
             self.ctx.cluster.unlock(batch.number, True, now)
             served = [batch for batch in self.batches.values() if batch.released and batch.served]
-            for oldest in served[:-_MOST_SERVED]:
+            for oldest in served[:-_MAX_SERVED]:
                 self._end(oldest)
         if batch.released and batch.over(now, self.ctx.settings.late_timeout):
             self._end(batch)

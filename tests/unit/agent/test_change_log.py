@@ -83,7 +83,7 @@ def test_it_stays_within_its_bounds_however_long_paths_are(tmp_path: Path, monke
     deep, most = "d" * 4000, 10_000
     monkeypatch.setattr(change_log, "MOST_BYTES", most)
     monkeypatch.setattr(change_log, "PIECE", 100)
-    monkeypatch.setattr(change_log, "MOST_WAITING", 50_000)
+    monkeypatch.setattr(change_log, "MAX_BUFFERED", 50_000)
     monkeypatch.setattr(change_log, "MOST_RECENT", 10_000)
     kept = ChangeLog(tmp_path, Clock())
     first = kept.read(None, 0, None).last
