@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 
-from l2sync.modtree import Entry, Kind, TreePath, ancestors, directories_above
+from l2sync.modtree import Entry, Kind, TreePath, ancestors, directories_above, parent
 from l2sync.modtree.moves import Move
 from l2sync.modtree.order import MAX_RENAMED, before_renamed_directory
 from l2sync.node.tree.shared_tree import SharedTree
@@ -60,7 +60,7 @@ def _with_prerequisites(shared: SharedTree, lock_over: _LockOver) -> Iterator[tu
     """The group in order, but each path after the directories above it, and after the content that it replaces.
 
     The old name of a moved file follows its new name, so that receivers still have the content. It waits no longer
-    than for the next link. Under another lock it waits that long, or it would divide a renamed directory.
+    than for the next link outside a renamed directory. Under another lock it waits that long, or it would divide one.
     """
     tree, group, seen = shared.tree, shared.unsent.pointers.group, set[TreePath]()
     old_names = dict[TreePath, Entry]()
@@ -71,13 +71,16 @@ def _with_prerequisites(shared: SharedTree, lock_over: _LockOver) -> Iterator[tu
                 seen.add(path)
                 yield path, old_names.pop(path, None) or tree.get(path)
 
+    def is_in_renamed_directory(path: TreePath) -> bool:
+        return parent(path) in seen and (directory := tree.get(parent(path))) is not None and directory.is_pointer
+
     for path in group:
         entry = tree.get(path)
         if entry is not None and entry.moved and len(old_names) < MAX_RENAMED:
             if path not in seen:
                 old_names[path] = entry
             continue
-        if entry is not None and entry.kind is Kind.LINK:
+        if entry is not None and entry.kind is Kind.LINK and not is_in_renamed_directory(path):
             yield from once(sorted(old_names, reverse=True))
         if entry is not None and not entry.deleted:
             yield from once(reversed([above for above in ancestors(path) if above in group]))
