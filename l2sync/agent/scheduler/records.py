@@ -160,7 +160,7 @@ class PendingPaths:
         self._touch(WHOLE, now).retry_at = 0
 
     def note_names(self, named: Mapping[TreePath, Naming], now: int) -> None:
-        """Add the name events of reported paths, in their order. That of a rename's new name precedes the old one's.
+        """Add the name events of reported paths, in order. Of a pair, the new name precedes the old one.
 
         Renames in a row count as one while the first name is pending. Else its deletion would precede the last name.
         """

@@ -118,6 +118,8 @@ class Watcher(ABC):
         self._touched, self._writing, self._altered = set[TreePath](), set[TreePath](), set[TreePath]()
         self._named: dict[TreePath, Naming] = {}
         """The parts of `Touched`, by the events that are being handled."""
+        self._first_names: dict[TreePath, TreePath] = {}
+        """By the same events: the name that each renamed path had before them."""
         self._closed_files = deque[TreePath](maxlen=_MAX_CLOSED)
         """See `take_closed_files`."""
         self._last_rename: tuple[TreePath, TreePath] | None = None
@@ -171,6 +173,7 @@ class Watcher(ABC):
         altered, writing = frozenset(self._altered - self._touched), frozenset(self._writing)
         touched = Touched(altered.union(self._touched), overflow, writing, altered, self._named)
         self._touched, self._writing, self._altered, self._named = set(), set(), set(), {}
+        self._first_names = {}
         return touched
 
     def close(self) -> None:
@@ -237,9 +240,16 @@ class Watcher(ABC):
         self._named[path] = naming
 
     def _rename(self, source: TreePath, target: TreePath) -> None:
-        """Note a rename within the tree. The new name goes first, so that peers can copy from the old one."""
+        """Note a rename within the tree. The new name goes first, so that peers can copy from the old one.
+
+        Of renames in a row, the first name follows the last.
+        """
         exchanged = self._last_rename == (target, source)  # an exchange is reported as a rename and its reverse
-        self._last_rename = source, target
+        self._last_rename, first = (source, target), self._first_names.pop(source, target)
+        if first != target and (self._named.get(source), self._named.get(first)) == (Naming.RENAMED, Naming.REMOVED):
+            self._name(source, Naming.REMOVED)
+            source = first
+        self._first_names[target] = source
         self._name(target, Naming.RENAMED)
         self._name(source, Naming.RENAMED if exchanged else Naming.REMOVED)
 

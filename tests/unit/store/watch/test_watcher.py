@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from inotify_simple import INotify, flags
 
-from l2sync.store import Touched, Watcher
+from l2sync.store import Naming, Touched, Watcher
 from l2sync.store.watch.fanotify_watcher import FileSystemWatcher
 from l2sync.store.watch.inotify import InotifyWatcher
 from tests.rig.replica import Replica
@@ -65,6 +65,16 @@ def test_what_is_written_made_moved_and_removed_is_heard(watcher: Watcher, root:
     os.chmod(root / "d" / "e", 0o700)
     os.unlink(root / "d" / "l")
     assert watcher.read().paths >= {b"d/f", b"d/e/g", b"d/e", b"d/l"}
+
+
+def test_of_renames_in_a_row_the_first_name_follows_the_last(watcher, root):
+    (root / "a").touch()
+    watcher.read()
+    for old, new in "ab", "bc", "cx":
+        os.rename(root / old, root / new)
+    named = list(watcher.read().named.items())
+    assert named[-2:] == [(b"x", Naming.RENAMED), (b"a", Naming.REMOVED)]
+    assert dict(named[:-2]) == {b"b": Naming.REMOVED, b"c": Naming.REMOVED}
 
 
 def test_new_directories_are_watched_and_named(watcher: Watcher, root: Path) -> None:
