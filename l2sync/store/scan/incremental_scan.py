@@ -51,6 +51,12 @@ class IncrementalScan:
         self._paths = None if paths is None else frozenset(paths)
         self._known_inside, self._moves = known_inside, moves
         self._portions: _Portions | None = None
+        self._some: _Some | None = None
+
+    @property
+    def has_unusual_move(self) -> bool:
+        """Whether the result of the first portion is void, and the paths have to be scanned without ``moves``."""
+        return self._some is not None and self._some.has_unusual_move
 
     def portion(self, beneath: Beneath) -> tuple[ScanResult, bool]:
         """The next portion, and whether there is more. If the root was opened anew, the scan starts again."""
@@ -65,9 +71,9 @@ class IncrementalScan:
     def _begin(self, beneath: Beneath) -> _Portions:
         if self._paths is None:
             return _First(beneath, self._index, self._ignore, self._options).run()
-        some = _Some(beneath, self._index, self._ignore, self._options, self._known_inside)
+        self._some = _Some(beneath, self._index, self._ignore, self._options, self._known_inside)
         self._known_inside = ()
-        return some.run(self._paths, self._moves)
+        return self._some.run(self._paths, self._moves)
 
 
 class _Portioned(Scanner):
@@ -111,13 +117,14 @@ class _First(_Portioned):
 class _Some(_Portioned):
     _later: dict[TreePath, Owned]
     """New directories. They are scanned after everything else."""
+    has_unusual_move = False
 
     def run(self, paths: Set[TreePath], moves: Sequence[FoundMove]) -> _Portions:
         self._later = {}
         self._skip_moves(moves)
         with Directories(self._beneath, fixed=True) as directories:
             paths = self._scan_paths(paths, directories)
-            self._report_moves(moves, directories)
+            self.has_unusual_move = not self._report_moves(moves, directories)
         self._in_portions = not (self._conclusions.gone or self._kind_changed or moves)
         for top, seen in self._later.items():
             yield from self._walk_in_portions(top, seen)

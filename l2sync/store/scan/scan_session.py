@@ -182,6 +182,8 @@ class ScanSession:
         options = self._options(request, settle_ns)
         look = IncrementalScan(beneath, self._index, self._ignore, options, wanted, unlisted, moves)
         found, more = look.portion(beneath) if wanted else (ScanResult(), False)
+        if look.has_unusual_move and not found.too_little:
+            return self._in_one(beneath, request, paths)
         return self._completed(beneath, request, paths, found, look if more else None, moves)
 
     def _moves(self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath]) -> list[FoundMove]:
@@ -203,7 +205,7 @@ class ScanSession:
     ) -> ScanReport:
         """Record a scan of some paths, or repeat it with more paths if its result can't stand alone."""
         if found.too_little:
-            return self._in_one(beneath, request, paths if moves else None)
+            return self._in_one(beneath, request, None)
         if names := self._unrecorded_names(found) - paths:
             return self._in_one(beneath, request, names.union(paths))
         self._report_gone(paths, found, beneath)

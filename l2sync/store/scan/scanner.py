@@ -178,16 +178,19 @@ class Scanner:
             self._moved.add(move.seen.path)
             self._visited.update((move.seen.path, move.seen.source))
 
-    def _report_moves(self, moves: Iterable[FoundMove], directories: Directories) -> None:
-        """Report moved directories. If anything above one is unusual, the scan has to be repeated without moves."""
+    def _report_moves(self, moves: Iterable[FoundMove], directories: Directories) -> bool:
+        """Report moved directories. False if anything above one is unusual: repeat the scan without moves then."""
         for seen, signatures in moves:
             self._conclusions.conclude_new({seen.path: (signatures[0], seen)})
             try:
                 self._reach(parent(seen.path), directories)
             except OSError:
-                self._conclusions.found.too_little = True
-            is_gone = not self._conclusions.gone.isdisjoint((seen.source, *ancestors(seen.source)))
-            self._conclusions.found.too_little |= bool(self._conclusions.opened) or is_gone
+                return False
+            if self._conclusions.opened or not self._conclusions.gone.isdisjoint(
+                (seen.source, *ancestors(seen.source))
+            ):
+                return False
+        return True
 
     def _orphans(self, paths: set[TreePath]) -> list[TreePath]:
         """The living paths below these, which have no row, as after a commit whose new directory a user has changed.
