@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from l2sync.base.display_path import display_path
 from l2sync.base.in_use import IN_USE
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, ModTree, TreePath
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.renames import likeness
@@ -98,6 +99,13 @@ class Source:
     """Whether those are all that its entries rely on. That isn't so with 0.2.0."""
 
 
+_MAX_REPEAT_DELAY = 5 * SECOND
+"""How long (ns) a path that keeps changing backs off after a peer has sent its entry again.
+
+It can't be 0: each attempt at an opening starts a comparison, which makes the peer send again.
+"""
+
+
 @dataclass(slots=True, eq=False)
 class Record:
     """A pending entry. ``since``, ``attempts``, ``was_missed`` and ``first_likeness`` outlast its version."""
@@ -109,7 +117,7 @@ class Record:
     is_staged: bool = False
     """Whether the disk was given the content. Only a commit tells whether it has kept that."""
     wait: Wait | None = None
-    """None while its batch is being planned or committed, also if that repeats it."""
+    """None while its batch is being planned or committed, also if that repeats it and no back-off is running."""
     attempts: int = 0
     """How many commits have found the path changed."""
     failures: int = 0
@@ -224,9 +232,10 @@ class PendingSet:
             record.source = source
             self.sessions[source.session] += 1
         if wait is not None and is_staged:
-            # The comparison for an opening makes the peer send again, so a path that keeps changing needs its back-off.
             backs_off = wait.reason in FAULTS or (wait.reason is Reason.CHANGED and not wait.is_brief)
             record.wait = wait if backs_off and not wait.is_due(source.arrived_at) else None
+            if record.wait is not None and wait.reason is Reason.CHANGED and wait.retry_at is not None:
+                self.set_wait(record, wait._replace(retry_at=min(wait.retry_at, source.arrived_at + _MAX_REPEAT_DELAY)))
 
     def set_wait(self, record: Record, wait: Wait) -> None:
         """Give a record its reason."""
