@@ -72,7 +72,8 @@ def _with_prerequisites(shared: SharedTree, lock_over: _LockOver) -> Iterator[tu
                 yield path, old_names.pop(path, None) or tree.get(path)
 
     def is_in_renamed_directory(path: TreePath) -> bool:
-        return parent(path) in seen and (directory := tree.get(parent(path))) is not None and directory.is_pointer
+        is_unsent = (above := parent(path)) in seen or above in shared.unsent.pointers.waiting
+        return is_unsent and (directory := tree.get(above)) is not None and directory.is_pointer
 
     for path in group:
         entry = tree.get(path)
