@@ -144,7 +144,8 @@ class BatchComposer:
         pointers = shared.unsent.pointers
         for path in entries.paths if shared.path_failures.unreadable else ():
             shared.path_failures.note_sent(path)
-        paths = lock_paths(entries, exact=shared.delta_bases.unknown_bytes(entries) > self._pacing.carries(_BRIEF))
+        size = shared.delta_bases.unknown_bytes(entries) if fresh else sum(entries.sizes)
+        paths = lock_paths(entries, exact=size > self._pacing.carries(_BRIEF))
         if over is not None and not over.covers(paths):
             paths = list(over.paths)
         before = len(pointers.blockers)

@@ -33,7 +33,8 @@ def choose(shared: SharedTree, most_entries: int, most_bytes: int) -> tuple[Pack
             continue
         if item is not None and (isinstance(item, bytes) or not shared.path_failures.withholds(item)):
             before = None if isinstance(item, bytes) else shared.delta_bases.came_from(item)
-            needed, lists = needed if before is None else 0, lists + len(chunks)
+            is_known = before is not None or (named[path] and shared.delta_bases.has(chunks[:-4]))
+            needed, lists = 0 if is_known else needed, lists + len(chunks)
             if taken and (len(taken) >= most_entries or size + needed > most_bytes or lists > MAX_CHUNK_LISTS):
                 break
             taken[path], own[path] = item, named[path]

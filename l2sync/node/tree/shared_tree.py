@@ -381,7 +381,7 @@ class SharedTree:
             packed = with_dots(scanned, paths, self.replica, counters, author)
         if kind is _PlainWrite.RIGHTS:
             packed = with_rights_versions(packed, old, former)
-            self.delta_bases.note_kept(former)
+            self.delta_bases.note_kept(compress(former, [path not in self.unsent.named for path in paths]))
         elif old:
             edits = iter(with_joined_versions(list(compress(packed, replaced)), old))
             packed = [next(edits) if is_edit else new for new, is_edit in zip(packed, replaced, strict=True)]
