@@ -208,6 +208,10 @@ class IncomingBatch:
         self.entry_bytes += _CHUNK * len(self.chunks)
         self.largest = max([c.length for c in self.chunks if c.length <= _SOME or not is_zeros(c)], default=0)
 
+    def drop_table(self) -> None:
+        """Free the chunk table of a staged batch that has long to wait for its commit."""
+        self.table, self.batch_receiver, self.chunks = None, None, ()
+
     def prepared(self, missing: tuple[int, ...], failed: Mapping[TreePath, str]) -> None:
         """The disk has staged what it had. The ``missing`` chunks must come from the origin."""
         assert self.batch_receiver is not None

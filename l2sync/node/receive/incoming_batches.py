@@ -158,7 +158,9 @@ class IncomingBatches(Component):
 
     def _feed(self, key: BatchKey, spans: Sequence[SymbolSpan], now: int) -> None:
         batch = self.batches.get(key)
-        if batch is None or batch.committing or self.staging.overloaded or not self.receive_budget.admit(batch, now):
+        if batch is None or batch.committing or (batch.staged and batch.table is None):
+            return
+        if self.staging.overloaded or not self.receive_budget.admit(batch, now):
             return
         if chunks := batch.feed(spans, now):
             batch.progress_at = now
@@ -201,6 +203,8 @@ class IncomingBatches(Component):
             earlier = self.commits.commit_queue.predecessors(batch) + self.commits.subtrees.predecessors(batch)
             batch.follows = frozenset(other.key for other in earlier)
             batch.advance(CommitState.RELEASED)
+            if batch.is_held and batch.content is ContentState.STAGED:
+                batch.drop_table()
             if not batch.relevant and (batch.passed_over or batch.shared.paused is not None):
                 self.commits.drop(batch)  # without a word: the origin would take this node for one that has it all
             else:

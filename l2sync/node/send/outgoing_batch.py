@@ -428,6 +428,12 @@ class OutgoingBatch:
         """Whether every receiver has all content."""
         return all(progress in (Progress.STAGED, Progress.COMMITTED) for progress in self.audience.values())
 
+    def drop_table(self) -> None:
+        """Free the chunk table of a batch that is `served`."""
+        if self.table.chunks:
+            self.table = ChunkTable()
+            self.batch_sender = BatchSender(self.number, self.table, self.batch_sender.room)
+
     def lacking(self) -> list[int]:
         """Receivers that have not committed the batch."""
         return [peer for peer, progress in self.audience.items() if progress is not Progress.COMMITTED]

@@ -46,8 +46,11 @@ _BURST = 1600 << 10
 _LOOK_AGAIN = 100_000_000
 _REMIND = 5_000_000_000
 
-_MAX_SERVED = MAX_PARTS + 8
-"""The most released batches that are kept although their receivers have all content, and only have to commit it."""
+_MAX_SERVED, _MAX_SERVED_TABLES = MAX_PARTS + 8, 8
+"""The most released batches that are kept although their receivers have all content, and only have to commit it.
+
+Only the latest keep their chunk tables, for a node that was offline and asks now.
+"""
 
 
 class OutgoingBatches(Component):
@@ -174,7 +177,8 @@ class OutgoingBatches(Component):
 
     def receive(self, sender: Sender, message: Message, now: int) -> None:
         """A receiver asks for chunks. `BatchMessages` passes on its other messages."""
-        if isinstance(message, Want) and (batch := self.batches.get(message.batch)) is not None:
+        batch = self.batches.get(message.batch) if isinstance(message, Want) else None
+        if isinstance(message, Want) and batch is not None and (batch.table.chunks or not message.ranges):
             self._note_reply(batch, sender.id)
             self.pacing.begin(batch, sender.id, now)
             batch.wants(sender.id, message.ranges, now)
@@ -343,6 +347,8 @@ class OutgoingBatches(Component):
             served = [batch for batch in self.batches.values() if batch.released and batch.served]
             for oldest in served[:-_MAX_SERVED]:
                 self._end(oldest)
+            for earlier in served[:-_MAX_SERVED_TABLES]:
+                earlier.drop_table()
         if batch.released and batch.over(now, self.ctx.settings.late_timeout):
             self._end(batch)
 
