@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from functools import partial
 from random import Random
 
 import pytest
 
 from l2sync.frames import MORE_FOLLOWS, Kind, Repair
-from l2sync.modtree import Entry, tree_path
 from l2sync.modtree import Kind as EntryKind
-from l2sync.node.api import Observed, Persist, Prepare
-from l2sync.node.send import batch_composer, pointer_batches
+from l2sync.modtree import tree_path
+from l2sync.node.api import Persist, Prepare
+from l2sync.node.send import pointer_batches
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host, World
 
@@ -437,43 +435,6 @@ def test_who_lacks_what_an_entry_is_told_as_a_change_of_gets_it_in_full(forgotte
     c.disk.cannot_apply.clear()
     settled(world, 60)
     assert contents(c) == contents(a) != {}
-
-
-@pytest.mark.parametrize(
-    ("files", "more", "sizes"), [(45, False, [20, 13, 6, 4, 2]), (45, True, [20, 20, 5]), (20, False, [20])]
-)
-def test_of_many_changes_the_last_batches_are_small(
-    files: int, more: bool, sizes: list[int], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Given more than a batch takes, the last of many is soon committed: nothing else fills the wire by then.
-
-    Of a look that has ``more`` to tell these are not the last.
-    """
-    monkeypatch.setattr(batch_composer, "LEAST_OF_MANY", 4)
-    monkeypatch.setattr("l2sync.node.tree.unsent_changes.MAX_URGENT", 20)
-    world = World(2)
-    world.start()
-    settled(world)
-    a, batches = world.hosts[0], list[int]()
-    assert a.node is not None
-    a.node.ctx.settings = replace(a.node.ctx.settings, batch_entries=20)
-    real = batch_composer.choose
-
-    def chosen(*args: object) -> tuple[list[Entry], bool]:
-        entries, fresh = real(*args)
-        batches.append(len(entries))
-        return entries, fresh
-
-    monkeypatch.setattr(batch_composer, "choose", chosen)
-    paths = [b"f%d" % number for number in range(files)]
-    for path in paths:
-        a.disk.write(path, path, 3)
-    with monkeypatch.context() as patch:
-        patch.setattr("tests.rig.world.Observed", partial(Observed, more=more))
-        world.touch(a, *(tree_path(path) for path in paths))
-        world.run(SECOND)
-    settled(world)
-    assert batches == sizes
 
 
 def test_what_is_moved_goes_with_its_old_place_however_large_it_is(monkeypatch: pytest.MonkeyPatch) -> None:

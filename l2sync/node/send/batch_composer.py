@@ -44,8 +44,6 @@ _BRIEF = 250_000_000
 """A batch that takes longer to send (ns) locks no directories in place of its files: other changes would wait."""
 _MOST_WAITING = 32
 """Limit of a tree's uncommitted batches, including those that wait for users' locks."""
-LEAST_OF_MANY = 200
-"""Least number of entries in a batch that is one of many."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +178,7 @@ class BatchComposer:
     def _choose_ordinary(self, shared: SharedTree) -> tuple[Sequence[Entry], bool]:
         for path in self._under_way(shared):
             shared.unsent.named.pop(path, None)
-        chosen, fresh = choose(shared, self._most_entries(shared), self.ctx.settings.batch_bytes)
+        chosen, fresh = choose(shared, self.ctx.settings.batch_entries, self.ctx.settings.batch_bytes)
         pointers = shared.unsent.pointers
         if pointers.owes_pointers():
             chosen = chosen.unpacking(chosen.deleted).unpacking_at(set(shared.tree.with_children(chosen.paths)))
@@ -354,16 +352,6 @@ class BatchComposer:
         if now >= unsent.ripe_at or any(unsent.named.values()) or any(unsent.pointers.waiting.values()):
             return True
         return len(unsent.named) >= self.ctx.settings.batch_entries
-
-    def _most_entries(self, shared: SharedTree) -> int:
-        """The size of the next batch, in entries.
-
-        The last batches of many become smaller: while all nodes commit the very last one, nothing is sent.
-        """
-        most, left = self.ctx.settings.batch_entries, len(shared.unsent.named)
-        if left >= 2 * most or is_scanning(shared) or shared.unsent.subtrees or not self._uncommitted(shared):
-            return most
-        return min(max(-(-left // 2), LEAST_OF_MANY), most)
 
     def _without_contested(self, shared: SharedTree, entries: Sequence[Entry], lane: Lane) -> Sequence[Entry]:
         """Put back the files that a peer is sending, each for one transfer: small changes must not wait with them."""
