@@ -386,7 +386,7 @@ def pack_updtree(tree: int, batch: int, payload: Payload) -> bytes:
     if len(raw) > MAX_PAYLOAD:
         raise LocalError(f"a payload of {len(raw)} bytes; no reader would unpack it")
     if len(raw) >= _WORTH_COMPRESSING:
-        small = zstandard.compress(raw, level=3)
+        small = zstandard.compress(raw, level=6)
         if len(small) < len(raw):
             return Updtree(tree, batch, payload.FORM, Codec.ZSTD, small).pack()
     return Updtree(tree, batch, payload.FORM, Codec.RAW, raw).pack()
