@@ -23,7 +23,7 @@ would clear new pages for each one."""
 _SPARE = 16 << 20
 """Free bytes that stay at the end of the heap until the next `give_back`."""
 _EVERY_S = 15.0
-_COLLECT_AFTER = 20_000
+_COLLECT_AFTER = 100_000
 """The garbage collector runs after so many new containers. One wake-up makes some hundreds, and none in a cycle."""
 
 
