@@ -238,6 +238,8 @@ class Watcher(ABC):
     def _name(self, path: TreePath, naming: Naming) -> None:
         self._named.pop(path, None)
         self._named[path] = naming
+        if naming is Naming.CREATED:
+            self._first_names.pop(path, None)
 
     def _rename(self, source: TreePath, target: TreePath) -> None:
         """Note a rename within the tree. The new name goes first, so that peers can copy from the old one.
@@ -246,7 +248,7 @@ class Watcher(ABC):
         """
         exchanged = self._last_rename == (target, source)  # an exchange is reported as a rename and its reverse
         self._last_rename, first = (source, target), self._first_names.pop(source, target)
-        if first != target and (self._named.get(source), self._named.get(first)) == (Naming.RENAMED, Naming.REMOVED):
+        if first != target and self._named.get(first) is Naming.REMOVED:
             self._name(source, Naming.REMOVED)
             source = first
         self._first_names[target] = source
