@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from l2sync.modtree import tree_path
 from l2sync.node.api import FlushRequest, LockRequest, UnlockRequest
 from l2sync.node.send.batch_pacing import BatchPacing
@@ -121,6 +123,24 @@ def test_new_rights_of_many_files_lock_their_directories_and_not_each_file(monke
     world.touch(host, *[host.disk.chmod(path, 0o664) for path in paths])
     settled(world)
     assert locked == [b"site"]
+
+
+def test_new_rights_of_unsent_files_still_lock_each_file(monkeypatch):
+    world = started(2)
+    host, locked = world.hosts[0], []
+    host.node.ctx.settings = replace(host.node.ctx.settings, batch_entries=150, batches_in_flight=1)
+    monkeypatch.setattr(BatchPacing, "carries", lambda *_: 1 << 20)
+    paths = [host.disk.write(b"site/%03d" % number, b"%03d" % number * 20_000, world.now) for number in range(450)]
+    request = host.node.cluster.lock
+    monkeypatch.setattr(
+        host.node.cluster, "lock", lambda tree, paths, *more: locked.extend(paths) or request(tree, paths, *more)
+    )
+    world.hosts[1].slow = 500 * MS
+    world.touch(host, tree_path(b"site"))
+    assert world.run(SECOND, lambda: locked)
+    world.touch(host, *[host.disk.chmod(path, 0o664) for path in paths[150:]])
+    settled(world, 60)
+    assert set(paths) <= set(locked)
 
 
 def test_what_a_dead_agent_held_is_granted_when_its_command_has_had_time_to_end() -> None:

@@ -1,6 +1,7 @@
 """The batches of a new subtree are committed together, unless something holds one of them up."""
 
 from l2sync.node.api import Commit
+from l2sync.node.send import outgoing_batches
 from tests.rig.world import MS, SECOND, World
 
 FILES = 2500
@@ -49,3 +50,15 @@ def test_what_was_released_is_committed_as_soon_as_its_origin_is_offline():
     assert world.run(4 * SECOND, lambda: b"release/0/0" in receiver.disk.files)
     world.start(origin)
     assert world.run(60 * SECOND, world.same)
+
+
+def test_staged_parts_keep_no_chunk_tables(monkeypatch):
+    monkeypatch.setattr(outgoing_batches, "_MAX_SERVED_TABLES", 1)
+    world, _ = unpacking()
+    origin, receiver = world.hosts
+    receiver.slow = 100 * MS
+    assert world.run(20 * SECOND, lambda: held(receiver) >= 2)
+    for host, batches in (origin, "outgoing_batches"), (receiver, "incoming_batches"):
+        first = next(batch for batch in getattr(host.node, batches).batches.values() if len(batch.entries) > 100)
+        assert not first.table
+    assert world.run(20 * SECOND, world.same)

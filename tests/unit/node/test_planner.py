@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import MOVED, Entry, Kind, ModTree, VersionVector
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.renames import likeness
@@ -244,3 +245,12 @@ def test_the_manual_explains_each_reason():
     manual = (Path(__file__).parents[3] / "docs/architecture.md").read_text()
     section = manual.partition("## What an entry waits for")[2].partition("\n## ")[0]
     assert set(re.findall(r"\| `([A-Z_]+)` \|", section)) == set(Reason.__members__)
+
+
+@pytest.mark.parametrize(("retry_s", "expected_s"), [(300, 105), (102, 102), (99, None)])
+def test_an_entry_that_is_sent_again_backs_off_for_5_s_at_most(retry_s, expected_s):
+    pending, file = PendingSet(), entry("f 644 text", 2)
+    record = pending.add(file, Source(7, 1, 1, 0, {}), is_staged=True)
+    pending.set_wait(record, Wait(Reason.CHANGED, retry_at=retry_s * SECOND))
+    pending.add(file, Source(7, 2, 2, 100 * SECOND, {}), is_staged=True)
+    assert (record.wait and record.wait.retry_at // SECOND) == expected_s

@@ -8,7 +8,8 @@ from l2sync.modtree import ModTree, TreePath
 from l2sync.modtree.entry import POINTER_STRIDE
 from l2sync.modtree.moves import MoveTargets, Subtree, derive_move
 from l2sync.store.commit import directory_move
-from l2sync.store.tree_store import run_commit
+from l2sync.store.scan.scan_request import ScanRequest
+from l2sync.store.tree_store import run_commit, run_scan
 from tests.call_count import count_calls
 from tests.rig.replica import chunk_table, differences
 from tests.unit.store.commit.test_masked_writes import ACTS, once_after
@@ -144,3 +145,15 @@ def test_ten_times_the_files_cost_at_most_ten_times_as_much(replica):
         return count_calls(lambda: commit(b, derived(b, move)))
 
     assert calls(500) <= 10 * calls(50)
+
+
+def test_new_ignore_rules_beside_a_move_still_cause_a_scan_of_the_whole_tree(trees):
+    a, _ = trees
+    for directory in ("rules", "elsewhere"):
+        (a.root / directory).mkdir()
+    a.scan()
+    (a.root / "from/d").rename(a.root / "to/e")
+    (a.root / "rules/.l2syncignore").write_text("*.tmp\n")
+    (a.root / "elsewhere/unreported").touch()
+    report = run_scan(a.store, ScanRequest({OLD, NEW, TreePath(b"rules")}, renamed={NEW}))
+    assert b"elsewhere/unreported" in [seen.path for seen in report.observations]
