@@ -59,6 +59,8 @@ class NextBatch:
     precedes_pointers: bool
     move: Move | None = None
     """If it is a moved directory: that. ``entries`` has its tops."""
+    is_part: bool = False
+    """Whether it is a part of a new subtree."""
 
 
 _BehindLocks: TypeAlias = dict[tuple[int, int], dict[TreePath, bool]]
@@ -153,7 +155,7 @@ class BatchComposer:
             pointers.blockers.difference_update(entries.paths)
         packed += [encoded for _, encoded in pack_sendable(closed_ancestors(shared, entries))[0]]
         packed += [pack_part(part)] if part is not None else ()
-        return NextBatch(entries, packed, paths, fresh, lane, len(pointers.blockers) < before)
+        return NextBatch(entries, packed, paths, fresh, lane, len(pointers.blockers) < before, is_part=part is not None)
 
     def _next_lane(self, shared: SharedTree, now: int) -> Lane | None:
         """The lane that has a batch to send now; None if none has."""
@@ -415,7 +417,8 @@ class BatchComposer:
 def _last_part(shared: SharedTree) -> NextBatch:
     """The batch that ends a unit. It has no entries, so it locks the unit's first directory."""
     paths = list[bytes](islice(shared.unsent.subtrees.sent, 1))
-    return NextBatch(NO_ENTRIES, [pack_part(shared.unsent.subtrees.end())], paths or [ROOT], True, Lane.ORDINARY, False)
+    packed = [pack_part(shared.unsent.subtrees.end())]
+    return NextBatch(NO_ENTRIES, packed, paths or [ROOT], True, Lane.ORDINARY, False, is_part=True)
 
 
 def _batch_of_move(shared: SharedTree, move: Move) -> NextBatch:

@@ -121,6 +121,8 @@ class OutgoingBatch:
     lane: Lane = Lane.ORDINARY
     move: Move | None = None
     """If it is a moved directory: that. ``entries`` has its tops."""
+    is_part: bool = False
+    """Whether it is a part of a new subtree."""
     tiny: bool = False
     """Whether it has so little content that it may be sent while the window is closed."""
     is_bulk: bool = field(default=False, init=False)

@@ -46,11 +46,10 @@ _BURST = 1600 << 10
 _LOOK_AGAIN = 100_000_000
 _REMIND = 5_000_000_000
 
-_MAX_SERVED, _MAX_SERVED_TABLES = MAX_PARTS + 8, 8
-"""The most released batches that are kept although their receivers have all content, and only have to commit it.
-
-Only the latest keep their chunk tables, for a node that was offline and asks now.
-"""
+_MAX_SERVED = 32
+"""The most released batches that are kept although their receivers have all content, and only have to commit it."""
+_MAX_SERVED_PARTS, _MAX_SERVED_TABLES = MAX_PARTS + 8, 8
+"""The same for the parts of units, which wait for each other; and how many of those keep their chunk tables."""
 
 
 class OutgoingBatches(Component):
@@ -150,7 +149,7 @@ class OutgoingBatches(Component):
         key = (self.ctx.cluster.session, number)
         batch = OutgoingBatch(key, shared, new.entries, table, batch_sender, audience, now, reminded_at=now)
         batch.lane, batch.precedes_pointers, self.last_number = new.lane, new.precedes_pointers, number
-        batch.move = new.move
+        batch.move, batch.is_part = new.move, new.is_part
         batch.last_write = shared.write_counter.begin_batch()
         batch.provisional = shared.write_counter.final < shared.counter
         batch.far.update(peer.id for peer in self.ctx.online() if peer.far and peer.id in audience)
@@ -344,13 +343,17 @@ class OutgoingBatches(Component):
             batch.enter(OfferState.RELEASED)
             batch.released_at = self.released_at[batch.shared.name] = now
             self.ctx.cluster.unlock(batch.number, True, now)
-            served = [batch for batch in self.batches.values() if batch.released and batch.served]
-            for oldest in served[:-_MAX_SERVED]:
-                self._end(oldest)
-            for earlier in served[:-_MAX_SERVED_TABLES]:
-                earlier.drop_table()
+            self._limit_served()
         if batch.released and batch.over(now, self.ctx.settings.late_timeout):
             self._end(batch)
+
+    def _limit_served(self) -> None:
+        served = [batch for batch in self.batches.values() if batch.released and batch.served]
+        parts, others = [batch for batch in served if batch.is_part], [batch for batch in served if not batch.is_part]
+        for oldest in parts[:-_MAX_SERVED_PARTS] + others[:-_MAX_SERVED]:
+            self._end(oldest)
+        for earlier in parts[:-_MAX_SERVED_TABLES]:
+            earlier.drop_table()
 
     def _follows_another(self, batch: OutgoingBatch) -> bool:
         """Whether this is a batch of pointers, and an earlier one is uncommitted."""
