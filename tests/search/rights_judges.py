@@ -121,7 +121,7 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     theirs = [act for act in record.by_path[path] if act.host != host.number and act.after is not None]
     unproven = {act for act in theirs if any(world.hosts[act.host].ran(old, act.time) for old in COMMITS)}
     takeovers = [act for act in theirs if act.after.uid != here.uid]
-    takeovers = [act for act in takeovers if act in unproven or admitted(act.after) - admitted(here)]
+    takeovers = [act for act in takeovers if act in unproven or _needs_a_right(act.after, here)]
     unproven |= {act for act in theirs if world.troubled(world.hosts[act.host], act.time, "replaced")}
     made = [act for act in theirs if not act.in_place or act in unproven]
     made = [act for act in made if any(_leads_to(act, one) for one in takeovers)]
@@ -129,6 +129,11 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     reclaims = (act for act in record.by_path[path] if act.host == host.number and act.is_of_rights)
     is_overruled = bool(takeovers) and host.in_doubt and any(act in record.void for act in reclaims)
     return is_unguarded and (is_overruled or any(write.is_concurrent(act) for write in writes for act in made))
+
+
+def _needs_a_right(replacement: State, directory: State) -> bool:
+    """Whether a replacement admits a further user. No agent knows if a new owner is in the directory's group."""
+    return bool(admitted(replacement) - admitted(directory)) or not directory.mode & 0o001
 
 
 def _entrants(directory: State) -> set[int]:
