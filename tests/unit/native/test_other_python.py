@@ -59,6 +59,8 @@ def test_a_wheel_of_a_later_python_is_refused(source: Path, tmp_path: Path) -> N
         run(tmp_path, sys.executable, "-m", "pip", "install", "--no-index", "--no-deps", "--target", "refused", wheel)
     with zipfile.ZipFile(wheel) as files:
         files.extractall(tmp_path / "forced")
+    (module,) = tmp_path.glob("forced/l2sync/native/_compiled.*.so")
+    module.rename(module.with_name("_compiled.abi3.so"))  # 3.15 adds the platform, and earlier Pythons don't find that
     assert run(tmp_path / "forced", sys.executable, "-c", USE).startswith(
         "python the C module was built by Python 3.15"
     )
