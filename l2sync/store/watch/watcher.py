@@ -248,7 +248,7 @@ class Watcher(ABC):
         """
         exchanged = self._last_rename == (target, source)  # an exchange is reported as a rename and its reverse
         self._last_rename, first = (source, target), self._first_names.pop(source, target)
-        if first != target and self._named.get(first) is Naming.REMOVED:
+        if not exchanged and first != target and self._named.get(first) is Naming.REMOVED:
             self._name(source, Naming.REMOVED)
             source = first
         self._first_names[target] = source

@@ -77,6 +77,15 @@ def test_of_renames_in_a_row_the_first_name_follows_the_last(watcher, root):
     assert dict(named[:-2]) == {b"b": Naming.REMOVED, b"c": Naming.REMOVED}
 
 
+def test_the_first_name_stays_removed_if_the_last_rename_is_reversed(watcher, root):
+    (root / "a").touch()
+    watcher.read()
+    for old, new in "ax", "xy", "yx":
+        os.rename(root / old, root / new)
+    named = watcher.read().named
+    assert (named[b"a"], named[b"x"]) == (Naming.REMOVED, Naming.RENAMED)
+
+
 def test_new_directories_are_watched_and_named(watcher: Watcher, root: Path) -> None:
     (root / "n" / "o").mkdir(parents=True)
     (root / "n" / "o" / "early").touch()
