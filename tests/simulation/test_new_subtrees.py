@@ -1,5 +1,7 @@
 """The batches of a new subtree are committed together, unless something holds one of them up."""
 
+from dataclasses import replace
+
 from l2sync.node.api import Commit
 from l2sync.node.send import outgoing_batches
 from tests.rig.world import MS, SECOND, World
@@ -62,3 +64,13 @@ def test_staged_parts_keep_no_chunk_tables(monkeypatch):
         first = next(batch for batch in getattr(host.node, batches).batches.values() if len(batch.entries) > 100)
         assert not first.table
     assert world.run(20 * SECOND, world.same)
+
+
+def test_what_is_sent_again_for_a_catch_up_does_not_divide_it():
+    world, commits = unpacking()
+    origin, receiver = world.hosts
+    origin.node.ctx.settings = replace(origin.node.ctx.settings, batch_entries=300, batches_in_flight=1)
+    assert world.run(20 * SECOND, lambda: held(receiver))
+    origin.node.ctx.trees["www"].offer([b"release/0/0"], world.now)
+    assert world.run(20 * SECOND, lambda: world.same() and world.in_sync())
+    assert max(commits) == FILES + 26

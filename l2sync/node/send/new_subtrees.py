@@ -32,7 +32,8 @@ def ordinary_part(
 ) -> tuple[PackedEntries, Part | None]:
     """Those of the entries that are sent now, and their part if they are one. The others are unsent again.
 
-    What is outside the new directories goes first, since it is not to wait for them.
+    What is outside the new directories goes first, since it is not to wait for them. A catch-up begins no unit, and
+    ends none: other receivers would show half of it.
     """
     subtrees = shared.unsent.subtrees
     if not (subtrees or subtrees.unsent):
@@ -41,7 +42,7 @@ def ordinary_part(
     if not any(inside):
         subtrees.is_due = bool(subtrees) and len(entries) > MAX_URGENT and not _has_more(shared)
         return entries, None
-    if not (is_fresh and _is_understood(ctx, shared)) or subtrees.is_opened_by(entries):
+    if not ((is_fresh or subtrees) and _is_understood(ctx, shared)) or subtrees.is_opened_by(entries):
         if not subtrees:
             return entries, None
         subtrees.is_due, inside = True, [True] * len(entries)
