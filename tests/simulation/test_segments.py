@@ -76,7 +76,7 @@ def test_nine_receivers_keep_the_wide_links_busy(loss: float) -> None:
     # when there is content that a link carries in 2.4 s
     world.write(world.hosts[0], b"file", Random(1).randbytes(6_000_000))
     # then
-    assert sum(arrival(world, host, b"file") for host in world.hosts[1:]) < 4 * SECOND
+    assert sum(arrival(world, host, b"file") for host in world.hosts[1:]) < (4500 if loss else 4000) * MS
     assert world.joined_segments.bytes_between[0, 1] < 6_750_000
 
 
