@@ -964,7 +964,7 @@ class Together(Judge):
                     doubt = Exemption.UNWATCHED
                 if directory in self.world.unwatched and self._has_lost_its_old_name(directory):
                     doubt = Exemption.UNWATCHED
-                if self._is_made_elsewhere(directory):
+                if self._is_made_elsewhere(directory) or self._has_another(host, directory):
                     doubt = Exemption.MADE_ELSEWHERE
                 fault = f"{host.name} has the renamed {directory.path} without {act}"
                 is_passed = may_fail and self.is_listed_as_failing(act)
@@ -992,6 +992,12 @@ class Together(Judge):
         rivals = (one for top in renamed for one in self.record.by_path[top.path] if one.is_concurrent(top))
         is_equal = any(one.host != act.host and one.after == act.after for one in self.record.by_path[act.path])
         return is_equal or any(one.after is not None and one.after.kind == "dir" for one in rivals)
+
+    def _has_another(self, host: Host, directory: Act) -> bool:
+        """Whether a host has another directory of that name (docs/limits.md, "Catching up")."""
+        rivals = (act for act in self.record.by_path[directory.path] if act.is_concurrent(directory))
+        made = (act for act in rivals if act.after is not None and act.after.kind == "dir")
+        return any(act.host == host.number or self.record.disks[host.number].arrived & act.bit for act in made)
 
     def _changed_while_missed(self, host: Host, directory: Act) -> bool:
         later = (act for act in self.record.acts if act.time > directory.time)
