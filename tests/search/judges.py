@@ -980,8 +980,12 @@ class Together(Judge):
         return any(map(self.is_listed_as_failing, files))
 
     def _has_lost_its_old_name(self, directory: Act) -> bool:
-        """Whether a user has put something else at a renamed directory's old name. Then a scan sees no rename."""
-        same = (act for act in self.record.acts if (act.host, act.time) == (directory.host, directory.time))
+        """Whether a user has put something else at a renamed directory's old name. Then a scan sees no rename.
+
+        After several unwatched renames, that may be its first name.
+        """
+        own = (act for act in self.record.acts if act.host == directory.host and act.time <= directory.time)
+        same = (act for act in own if act.time == directory.time or act in self.world.unwatched)
         old_names = (act for act in same if act.after is None and act.before == directory.after)
         return any(later.host == directory.host for act in old_names for later in self.record.replacers(act))
 
