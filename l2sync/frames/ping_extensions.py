@@ -42,7 +42,7 @@ BACKLOGS = Feature(0x2000)
 """A node sends and reads the ``backlog`` and ``tree_size`` payloads of an updtree."""
 MOVES = Feature(0x4000)
 """A node derives the entries of a moved directory from those of its tops."""
-SUBTREES = Feature(0x8000)
+SUBTREES = Feature(0x10000)
 """A node reads the marks of the batches that bring one new subtree."""
 
 _UNNAMED = SUBTREES | MOVES | BACKLOGS | PARTIAL_TREES | CALLS | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
