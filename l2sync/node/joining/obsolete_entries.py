@@ -82,7 +82,9 @@ def merge_rule(shared: SharedTree, wall: int | None = None) -> MergeRule:
         return Resolution(stamped(winner, wall) if is_found_here(shared, winner) else winner, copies)
 
     def after_loss(mine: Entry | None, theirs: Entry) -> Resolution:
-        if mine is None or not is_found_here(shared, mine) or theirs.found or theirs.deleted:
+        if mine is None or not is_found_here(shared, mine) or theirs.deleted:
+            return merge_stamped(mine, theirs)
+        if theirs.found and not mine.same_state(theirs):  # an equal one keeps its dot, which a deletion may include
             return merge_stamped(mine, theirs)
         return merge_deferring(mine, theirs, has_children=False)
 
