@@ -605,7 +605,7 @@ class Disclosure(Judge):
             return Exemption.NO_HISTORY
         if path in host.open_paths() and state not in self._heads_at(path):
             return Exemption.OPEN_FILE
-        if self._is_handed_over(host, path, gained):
+        if self._is_handed_over(host, path, gained) or self._is_taken_back_by_a_join(host, path, gained):
             return Exemption.HANDED_OVER
         return None
 
@@ -646,6 +646,13 @@ class Disclosure(Judge):
                     if waits or any(write.follows(act) and act.after for write in writes for act in acts):
                         return True
         return False
+
+    def _is_taken_back_by_a_join(self, host: Host, path: str, gained: set[int]) -> bool:
+        """Whether a file replaces a joining host's own, in a directory that root has just given to these users there."""
+        own = (act for one in ancestors(path) for act in self.record.by_path[one] if act.host == host.number)
+        gifts = [act for act in own if act.is_of_rights and act.before.uid != act.after.uid]
+        has_own = any(act.host == host.number and act.after for act in self.record.by_path[path])
+        return host.joining and has_own and any(gained <= {act.after.uid} for act in gifts)
 
     def _was_unknown_to_opener(self, host: Host, copy: str, gained: set[int]) -> bool:
         """Whether these users were let into a directory above before that host had this copy of a member's file."""
