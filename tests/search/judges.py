@@ -111,6 +111,11 @@ class Judge:
         recent = (act for act in above if act.time >= self.world.began and abs(act.time - file.time) < 60 * SECOND)
         return any(map(self.record.changes_rights, recent)) and self._mass_deleted(host, file.time)
 
+    def is_unrecognizable(self, rename: Act) -> bool:
+        """Whether neither a watch nor a scan can tell a rename: a restore from a backup has made new inodes."""
+        host = self.world.hosts[rename.host]
+        return rename in self.world.unwatched and self.world.troubled(host, self.world.began, "replaced")
+
     def is_in_bulk(self, act: Act) -> bool:
         """Whether a large file, or more paths than a small change has, were under way with an act."""
         world = self.world
@@ -960,7 +965,7 @@ class Together(Judge):
                     doubt = doubt or self.by_unseen_failure()
                 if self._changed_while_missed(host, directory):
                     doubt = Exemption.MISSED_RENAME
-                if directory in self.world.unwatched and self.is_in_bulk(directory):
+                if (directory in self.world.unwatched and self.is_in_bulk(directory)) or self.is_unrecognizable(act):
                     doubt = Exemption.UNWATCHED
                 if directory in self.world.unwatched and self._has_lost_its_old_name(directory):
                     doubt = Exemption.UNWATCHED

@@ -102,8 +102,8 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
     if error and agent is not None and not agent.host.runs_0_2_0:
         error = error if isinstance(error, BaseException) else sys.exception()
         world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
-    if agent and fields["event"] in ("waiting_at_start", "started"):
-        agent.is_waiting = fields["event"] == "waiting_at_start"
+    if agent and fields["event"] in ("waiting_at_start", "waiting_for_link", "started"):
+        agent.is_waiting = fields["event"] != "started"
     if agent and fields["event"] == "tree_joined":
         agent.host.joined_at = world.now
     if agent and fields["event"] in ("peer_online", "peer_offline"):

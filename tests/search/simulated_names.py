@@ -170,8 +170,6 @@ class Moves(Judge):
         is_rescanned = self.world.troubled(self.world.hosts[new.host], new.time, "wiped")
         if is_rescanned and self.world.names.excuse(new) and self.is_listed_as_failing(new):
             return Exemption.FAILING_FILE  # it was readable when it was indexed, so nothing holds its old name
-        if new in self.world.unwatched and self.world.troubled(
-            self.world.hosts[new.host], new.time - SECOND, "replaced"
-        ):
-            return Exemption.UNWATCHED  # a restore from a backup gives new inodes, so no scan can tell either
+        if self.is_unrecognizable(new):
+            return Exemption.UNWATCHED
         return self.record.void.get(new)
