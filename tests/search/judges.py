@@ -923,6 +923,8 @@ class Progress(Judge):
         is_suspect = pair[0].in_doubt and self.world.troubled(pair[0], act.time, "replaced")  # until a user decides
         if is_waiting or was_held or is_suspect or any(one in self.world.held_since for one in pair):
             return Exemption.HELD
+        if self.is_listed_as_failing(act) and self.world.must_refuse(other, act.path):
+            return Exemption.PRIVATE_DIRECTORY
         return self.record.void.get(act)
 
 

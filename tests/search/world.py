@@ -149,6 +149,10 @@ class World:
         text = text.replace(f"process {os.getpid()} ", "process PID ")  # the only thing that differs between two runs
         self.history.append(f"{(self.now - START) / SECOND:9.4f} {who:3} {text}")
 
+    def must_refuse(self, host: Host, path: str) -> bool:
+        """See `would_hand_over`."""
+        return rights_judges.would_hand_over(self, host, path)
+
     def excuse_difference(self, exemption: Exemption) -> None:
         """Count this run's convergence as exempt."""
         self.exempt[f"convergence: {exemption}"] = self.excused[f"convergence: {exemption}"] = 1
