@@ -594,7 +594,9 @@ class Disclosure(Judge):
         state = self.record.disks[host.number].view[path]
         writes = (act for act in self.record.acts if same_content(act.after, state) and act.is_at(path))
         view = self.record.disks[host.number].view
-        confined = (one for one in ancestors(path) if any(map(self.record.withheld.get, self.record.by_path[one])))
+        confined = [one for one in ancestors(path) if any(map(self.record.withheld.get, self.record.by_path[one]))]
+        if host.joining and any(map(self.record.withheld.get, self.record.by_path[path])):
+            confined.append(path.rpartition("/")[0])  # the file was confined to what its directory admitted
         excluded = filter(host.excludes, ancestors(path))
         preferred = {state.gid} if state.mode >> 3 & ~state.mode & 0o7 else set()
         if gained <= {state.uid, *preferred, *(view[one].uid for one in (*confined, *excluded))} and any(
