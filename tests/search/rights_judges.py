@@ -650,7 +650,7 @@ class Disclosure(Judge):
         return False
 
     def _is_taken_back_by_a_join(self, host: Host, path: str, gained: set[int]) -> bool:
-        """Whether a file replaces a joining host's own, in a directory that root has just given to these users there."""
+        """Whether a file replaces a joining host's own, in a directory that root has given to these users there."""
         own = (act for one in ancestors(path) for act in self.record.by_path[one] if act.host == host.number)
         gifts = [act for act in own if act.is_of_rights and act.before.uid != act.after.uid]
         has_own = any(act.host == host.number and act.after for act in self.record.by_path[path])
