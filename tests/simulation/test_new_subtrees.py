@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 from l2sync.node.api import Commit
-from l2sync.node.send import outgoing_batches
 from tests.rig.world import MS, SECOND, World
 
 FILES = 2500
@@ -54,12 +53,11 @@ def test_what_was_released_is_committed_as_soon_as_its_origin_is_offline():
     assert world.run(60 * SECOND, world.same)
 
 
-def test_staged_parts_keep_no_chunk_tables(monkeypatch):
-    monkeypatch.setattr(outgoing_batches, "_MAX_SERVED_TABLES", 1)
+def test_staged_parts_keep_no_chunk_tables():
     world, _ = unpacking()
     origin, receiver = world.hosts
-    receiver.slow = 100 * MS
-    assert world.run(20 * SECOND, lambda: held(receiver) >= 2)
+    origin.node.ctx.settings = replace(origin.node.ctx.settings, batch_entries=150)
+    assert world.run(20 * SECOND, lambda: held(receiver) >= 12)
     for host, batches in (origin, "outgoing_batches"), (receiver, "incoming_batches"):
         first = next(batch for batch in getattr(host.node, batches).batches.values() if len(batch.entries) > 100)
         assert not first.table
