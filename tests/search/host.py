@@ -297,6 +297,8 @@ class Host:
         """When an administrator last ran `l2sync restore TREE` on it (ns)."""
         self.joining = False
         """Whether it is new, and has not been in sync yet."""
+        self.started_at: list[int] = []
+        """When each of its agents began to watch the tree (ns)."""
         self.joined_at: int | None = None
         """When its agent has logged that, since the host was new."""
         self.in_doubt = False

@@ -112,9 +112,10 @@ class Judge:
         return any(map(self.record.changes_rights, recent)) and self._mass_deleted(host, file.time)
 
     def is_unrecognizable(self, rename: Act) -> bool:
-        """Whether neither a watch nor a scan can tell a rename: a restore from a backup has made new inodes."""
+        """Whether neither a watch nor a scan can tell a rename: a restore has made inodes that no agent has seen."""
         host = self.world.hosts[rename.host]
-        return rename in self.world.unwatched and self.world.troubled(host, self.world.began, "replaced")
+        started = max((time for time in host.started_at if time < rename.time - SECOND), default=self.world.began)
+        return rename in self.world.unwatched and self.world.troubled(host, started + 1, "replaced")
 
     def is_in_bulk(self, act: Act) -> bool:
         """Whether a large file, or more paths than a small change has, were under way with an act."""

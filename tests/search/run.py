@@ -104,6 +104,8 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
     if agent and fields["event"] in ("waiting_at_start", "waiting_for_link", "started"):
         agent.is_waiting = fields["event"] != "started"
+    if agent and fields["event"] == "started":
+        agent.host.started_at.append(world.now)
     if agent and fields["event"] == "tree_joined":
         agent.host.joined_at = world.now
     if agent and fields["event"] in ("peer_online", "peer_offline"):
