@@ -80,6 +80,11 @@ def precedence(entry: Entry) -> tuple[object, ...]:
     )
 
 
+def _total_order(entry: Entry) -> tuple[object, ...]:
+    """`precedence` with its ties broken. Else a set's order would decide, which differs from process to process."""
+    return *precedence(entry), entry.author, entry.version.dots
+
+
 def join(a: frozenset[Entry], b: frozenset[Entry]) -> frozenset[Entry]:
     """The versions in both sets that no other one replaces. This is a join: associative, commutative and idempotent."""
     both = a | b
@@ -100,7 +105,7 @@ def resolve(siblings: Iterable[Entry]) -> Resolution:
     2012). Then the other neither wins nor leaves a conflict copy, even if a merge has extended its vector meanwhile.
     Nor does a change of rights alone, if another version has replaced its content. Rights merge apart (decision 158).
     """
-    versions = sorted(join(frozenset(siblings), frozenset()), key=precedence, reverse=True)
+    versions = sorted(join(frozenset(siblings), frozenset()), key=_total_order, reverse=True)
     if not versions:
         raise ValueError("nothing to choose from")
     fresh = [one for one in versions if not any(_seen(one, other) for other in versions)]

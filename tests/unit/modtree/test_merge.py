@@ -70,6 +70,14 @@ def test_the_order_of_siblings_never_matters_and_no_content_is_lost(siblings: li
             assert one.content in kept or same_place
 
 
+def test_versions_of_equal_precedence_merge_alike_in_either_order() -> None:
+    """A set iterates in the order of insertion only where hashes collide, so this takes many pairs."""
+    ours = written(folder(b"p"))
+    for number in range(500):
+        theirs = msgspec.structs.replace(ours, author=f"db{number}")
+        assert merge(ours, theirs) == merge(theirs, ours)
+
+
 def test_a_version_that_grew_by_a_merge_leaves_no_copy_beside_the_one_written_over_it() -> None:
     """Another node had merged the first version with a deletion before the second, which replaces it, came there."""
     base = written(file(b"f", b"base"), by=2)
