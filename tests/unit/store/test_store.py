@@ -8,6 +8,7 @@ import random
 import shutil
 import sqlite3
 from collections.abc import Callable
+from itertools import accumulate
 from pathlib import Path
 
 import pytest
@@ -325,12 +326,14 @@ def test_names_of_any_bytes_and_attributes_of_any_kind_arrive(
     mode: int,
     owner: tuple[int, int],
 ) -> None:
-    base = tmp_path_factory.mktemp("any")
-    a, b = Replica(base, "a", TreeOptions()), Replica(base, "b", TreeOptions())
+    base, options = tmp_path_factory.mktemp("any"), TreeOptions(privileged=True)  # else some set-id bits are refused
+    a, b = Replica(base, "a", options), Replica(base, "b", options)
     b.scan()
     for number, parts in enumerate(paths):
+        *above, place = accumulate(parts, os.path.join, initial=os.fsencode(a.root))
+        if any(map(os.path.islink, (*above, place))):  # these links dangle or loop
+            continue
         with contextlib.suppress(FileExistsError, NotADirectoryError, IsADirectoryError):
-            place = os.path.join(os.fsencode(a.root), *parts)
             os.makedirs(os.path.dirname(place), exist_ok=True)
             if number % 3:
                 Path(os.fsdecode(place)).write_bytes(bytes(size))
