@@ -118,8 +118,11 @@ class RelayRoutes(Component):
         heard = [peer for peer in online if now - peer.direct_at < settings.ping_interval * 2]
         hears = sum(1 << peer.id for peer in heard)
         self.cluster_state.heard = reduce(xor, (peer.session for peer in heard), 0) & 0xFFFFFFFF
-        self._known = sum(1 << peer.id for peer in online if now - peer.met_at >= _KNOWN_FOR)
-        self._known |= 1 << self.cluster_state.id if self.cluster_state.id < MAX_IDS else 0
+        known = sum(1 << peer.id for peer in online if now - peer.met_at >= _KNOWN_FOR)
+        known |= 1 << self.cluster_state.id if self.cluster_state.id < MAX_IDS else 0
+        if self._deaf and known != self._known:  # the plan covers only the known nodes
+            self._dirty = True
+        self._known = known
         self.cluster_state.hears = hears
         if self._own != self.cluster_state.id:
             self._own = self.cluster_state.id

@@ -107,3 +107,24 @@ def test_of_very_many_names_the_first_alone_are_considered_and_few_are_told_of()
     # And the next plan waits for more than a second, though another thing is said at once
     relays.pinged(known.peers[1], cast(Any, SimpleNamespace(hears=b"", view=1, heard=0)), 10**10)
     assert (relays.next_deadline() or 0) > 11 * 10**9
+
+
+def test_a_peer_that_is_met_again_is_relayed_for_though_its_list_has_not_changed() -> None:
+    state, second = cluster_state(3), 10**9
+    relays, (again, other) = RelayRoutes(state), state.peers.values()
+    only_us = cast(Any, SimpleNamespace(hears=bytes([1 << state.id]), view=1, heard=0))
+
+    def look(now: int) -> None:
+        again.direct_at = other.direct_at = now
+        relays.look(now)
+        relays.handle_timer(now)
+
+    look(10 * second)
+    again.met_at = 11 * second
+    relays.met(again, again.met_at)
+    for peer in (again, other):
+        relays.pinged(peer, only_us, again.met_at)
+    look(again.met_at)
+    assert not other.relay.by_us
+    look(13 * second)
+    assert again.relay.by_us and other.relay.by_us
