@@ -156,6 +156,8 @@ def _merge(
 
     ``source``: that of the packed entries. ``compared``: see `make_plan`.
     """
+    if (rejoin := shared.stale_rejoin) is not None:  # a file may have been found since its deletion arrived
+        entries = entries.filter_exceptions(lambda entry: not rejoin.beats(shared.tree.get(entry.path), entry))
     changes, rule = shared.tree.changes, merge_rule(shared, ctx.day(ctx.now))
     unknown = checks.end(shared, [record.entry for record in plan.facts.openings if record in plan.ready])
     entries += make_way(ctx, shared, entries, rule.one, ctx.now)
