@@ -122,6 +122,22 @@ def test_a_deletion_that_is_reissued_after_it_has_lost_still_replaces_its_file()
 
 @pytest.mark.deep
 @pytest.mark.slow
+def test_a_directory_that_is_made_anew_while_its_held_deletion_gives_way_is_no_reissue() -> None:
+    assert told(make(614879183)) is None
+
+
+@pytest.mark.deep
+@pytest.mark.slow
+def test_a_file_that_is_saved_in_place_of_a_directory_whose_held_deletion_gives_way_is_no_reissue() -> None:
+    scenario = make(614879183)
+    # Without the save that makes the directory anew, an ambush puts a file there during the commit.
+    operations = tuple(op for op in scenario.operations if (op.at, op.path) != (14161, "a/three.txt"))
+    assert len(operations) == len(scenario.operations) - 1
+    assert told(scenario.replace(operations=operations)) is None
+
+
+@pytest.mark.deep
+@pytest.mark.slow
 def test_a_directory_that_is_found_again_after_a_rollback_still_yields_to_a_later_deletion() -> None:
     assert told(make_wide(244287743)) is None
 

@@ -80,6 +80,8 @@ class Ledger:
         self.silent: set[Entry] = set()
         """The entries that a node is about to persist without a change on its disk. Only these can be reissued."""
         self._last_indexed: dict[tuple[int, TreePath], Entry] = {}
+        self._unversioned: set[tuple[int, TreePath]] = set()
+        """The hosts and paths whose last entry in the index is a tombstone without a version."""
         self.farewells = Farewells(world)
         self.excused: set[int] = set()
         """Hosts whose index was put back or lost: what they find they take for their users' work."""
@@ -214,6 +216,10 @@ class Ledger:
             self._note_reissue(host, as_written(entry))
         elif host.receives or (inode is None and entry.deleted):
             self.gave_up(host, entry.path)
+        if entry.deleted and not entry.dot[1]:
+            self._unversioned.add((host.number, entry.path))
+        else:
+            self._unversioned.discard((host.number, entry.path))
         secured = self.secured.setdefault(host.number, {})
         secured.pop(entry.path, None)
         if inode is None and entry.deleted:
@@ -244,10 +250,13 @@ class Ledger:
                 self.reissued.add(entry)
         elif not (is_own_write and len(before.version.dots) >= LONG_VECTOR):
             return
+        # What a user puts in a directory's place while its deletion gives way is concurrent with that directory.
+        is_anew = (host.number, entry.path) in self._unversioned and not is_silent
+        is_anew &= before.kind is Kind.DIR and not entry.deleted
         for replica, count in before.version.dots:
             if lineage(replica) == own and entry.version.counter(replica) < count:
                 others = [one for index in self._other_indexes(host) if (one := index.get(entry.path)) is not None]
-                if any(one.version.counter(replica) > entry.version.counter(replica) for one in others):
+                if not is_anew and any(one.version.counter(replica) > entry.version.counter(replica) for one in others):
                     raise Violation(f"taken back: {host.name} has reissued {entry.path!r}, which a peer had committed")
                 if is_silent and entry.dot == before.dot:
                     self._reissue_loser(host, (replica, count), before, entry)
