@@ -150,6 +150,12 @@ def test_a_held_deletion_does_not_give_way_to_a_write_that_its_file_had_replaced
 
 @pytest.mark.deep
 @pytest.mark.slow
+def test_the_conflict_copy_of_a_found_file_may_go_aside_with_its_directory():
+    assert told(make(614879211)) is None
+
+
+@pytest.mark.deep
+@pytest.mark.slow
 def test_a_pointer_that_replaces_a_queued_relay_is_not_sent_without_its_predecessors():
     assert told(make(666412915)) is None
 

@@ -10,7 +10,7 @@ import msgspec
 from blake3 import blake3
 
 from l2sync.modtree import Entry, Kind, Observation, TreePath, VersionVector, ancestors, as_written
-from l2sync.modtree.merge import is_conflict_copy
+from l2sync.modtree.merge import is_conflict_copy, is_copy
 from l2sync.modtree.replicas import lineage
 from l2sync.node import api
 
@@ -63,7 +63,7 @@ class Ledger:
         self.shared_at: dict[tuple[int, int], int] = {}
         """By the dot of a found version: the world's time (ns) at which another host first had it."""
         self.carried_aside: dict[tuple[int, int], set[TreePath]] = {}
-        """By the dot of a found version: the directories, itself among them, with which its host has moved it aside."""
+        """By the dot of a found version or its copy: the directories, itself included, with which it went aside."""
         self.apart: set[tuple[int, TreePath, Thing]] = set()
         """What users left standing where nothing is told; what the agent moves is set aside."""
         self.secured: dict[int, dict[TreePath, Thing]] = {}
@@ -181,9 +181,15 @@ class Ledger:
     def moved_aside(self, host: Host, paths: Collection[TreePath]) -> None:
         """A joining host is about to move these paths out of its tree."""
         for entry in filter(None, map(host.store.index.get, paths)):
-            if entry.dot in self.unjoined:
+            if entry.dot in self.unjoined or self._is_unshared_copy_of_found(host, entry):
                 own = [entry.path] if entry.kind is Kind.DIR else []
                 self.carried_aside[entry.dot] = {top for top in (*own, *ancestors(entry.path)) if top in paths}
+
+    def _is_unshared_copy_of_found(self, host: Host, entry: Entry) -> bool:
+        """Whether an entry is the conflict copy of a version that this host has found, and no other host has it."""
+        if not (is_copy(entry) and entry.found and entry.host == host.name):
+            return False
+        return all(index.get(entry.path) is None for index in self._other_indexes(host))
 
     def stepped(self, host: Host) -> None:
         """A step of disk work is done: look at what came to the index, and at what users can see."""
