@@ -55,6 +55,7 @@ class RecoveryStory(Story):
         world.run(world.now + WAIT)
         if not world.judge.has_all(survivor.quorum.shared.acceptor):
             self._forget_missed_writes(survivor, lost_at)
+        self._show_last_decisions(lost)
         recover(survivor, WAIT)
         world.run(world.now + self.rng.randrange(100 * MS, 3 * SECOND))
         for host in lost:
@@ -64,6 +65,12 @@ class RecoveryStory(Story):
         self._heal()
         self._see_that_it_works()
         world.judge.conclude()
+
+    def _show_last_decisions(self, lost: list[Host]) -> None:
+        """Judge the decided entries on these disks while the old members count. A crash may have cut a write short."""
+        for host in lost:
+            if kept := host.disk[-1]:
+                self.world.judge.decided(host.address, kept.entries)
 
     def _leads_old_log(self, host: Host) -> bool:
         return host.quorum.mastership is not None and host.quorum.shared.log.decided < _EPOCH_US

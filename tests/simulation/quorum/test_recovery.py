@@ -59,6 +59,11 @@ def test_the_survivor_has_accepted_a_value_that_was_not_chosen() -> None:
 
 
 @pytest.mark.slow
+def test_a_former_leader_tells_an_entry_that_it_decided_just_before_its_crash() -> None:
+    RecoveryStory(614879131).tell()
+
+
+@pytest.mark.slow
 def test_tokens_that_do_not_jump_are_found() -> None:
     with patch("l2sync.quorum.recovery.jump", lambda counter, _: counter), pytest.raises(Broken):
         for seed in range(30):
