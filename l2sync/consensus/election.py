@@ -47,10 +47,10 @@ class Election:
         self.instance = 0
         self.starts_at = now + patience + self._shared.rng.randrange(1 + self._shared.settings.election_timeout // 2)
 
-    def heard_master(self, now: int) -> None:
-        """Note that a master was heard."""
+    def heard_master(self, master: Member, now: int) -> None:
+        """Note that a master was heard. One that is no member here may have recovered the quorum."""
         self._has_master_until = now + self._shared.settings.election_timeout
-        self._needs_all = False
+        self._needs_all = self._needs_all and master not in self._shared.log.members
         self.wait(now)
 
     def has_master(self, now: int) -> bool:

@@ -318,7 +318,7 @@ class Quorum:
         self.mastership = None
         is_new = not self.election.has_master(now) or self._last_master != master
         self._last_master = master
-        self.election.heard_master(now)
+        self.election.heard_master(master, now)
         if is_new:
             self._requests.hurry(master.address)
 

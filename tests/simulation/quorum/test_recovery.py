@@ -127,6 +127,22 @@ def test_two_that_return_together_wait_for_a_survivor_that_they_hear_late() -> N
     assert world.run(world.now + 10 * SECOND, lambda: reunited(hosts))
 
 
+def test_two_that_return_together_wait_for_a_survivor_that_hears_them_late() -> None:
+    world, hosts = quorum_of(3)
+    for _ in range(3):  # until all have the list of members on their disks
+        ask(world, hosts[0], "change", pack(SetSetting("x", b"1")))
+    world.run(world.now + SECOND)
+    for host in hosts[1:]:
+        host.crash()
+    recover(hosts[0], 0)
+    world.cut = {("h1", "h0"), ("h2", "h0")}  # it does not learn that they need its state
+    for host in hosts[1:]:
+        host.begin()
+    assert not world.run(world.now + 2900 * MS, lambda: any(host.quorum.mastership for host in hosts[1:]))
+    world.cut = set()
+    assert world.run(world.now + 10 * SECOND, lambda: reunited(hosts))
+
+
 @pytest.mark.parametrize("ballots", [0, 1 << 24])
 def test_a_majority_that_was_only_cut_off_yields_to_the_survivor(ballots: int) -> None:
     world, hosts = quorum_of(3)
