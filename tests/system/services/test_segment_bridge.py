@@ -45,6 +45,10 @@ class Sealer:
         return self.keyring.seal(kind, self.session & 0xFF, to, self.session, self.serial, body)
 
 
+def with_wrong_tag(frame: bytes) -> bytes:
+    return frame[:-1] + bytes([frame[-1] ^ 1])
+
+
 class Scene:
     """A host with a bridge, and a neighbour on its segment."""
 
@@ -155,7 +159,7 @@ async def test_nothing_else_crosses(lab: Lab, tmp_path: Path):
         scene.neighbour.send(mark_crossed(near.frame()))
         scene.neighbour.send(old)
         scene.neighbour.send(hand_on(old, len(b"content")))
-        scene.neighbour.send(near.frame()[:-1] + b"!")
+        scene.neighbour.send(with_wrong_tag(near.frame()))
         scene.neighbour.send(Sealer(THEIRS, {1: bytes(32)}).frame())
         scene.neighbour.send(near.frame(to=OUR_ID), scene.link.mac)
         scene.neighbour.send(Sealer(OURS).frame())
@@ -205,7 +209,7 @@ async def test_a_gate_can_neither_forge_nor_repeat(lab: Lab, tmp_path: Path):
         frame = far.frame()
         for _ in range(2):
             gate.bring(frame)
-        gate.bring(far.frame()[:-1] + b"!")
+        gate.bring(with_wrong_tag(far.frame()))
         gate.bring(Sealer(FAR, {1: bytes(32)}).frame())
         gate.tell(b"nonsense")
         there, here = await scene.brought(gate)
