@@ -168,6 +168,7 @@ LIMITS = {
 """For each file: Python calls and system calls of the sender, and those of the receiver."""
 
 
+@pytest.mark.alone
 def test_what_each_file_of_a_command_costs(made, place):
     a, b = made.agents
     shutil.copytree(build(place / "release"), place / "equal", symlinks=True)
