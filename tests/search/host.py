@@ -19,7 +19,7 @@ import trio
 import trio.testing
 
 from l2sync.agent.config.template import configuration_text
-from l2sync.agent.control.history_requests import FIRST_BATCH
+from l2sync.agent.control.restore_runs import FIRST_BATCH
 from l2sync.agent.host.join_marks import clear_invited, mark_invited
 from l2sync.agent.runtime.open_link import OpenLink
 from l2sync.agent.runtime.udp_service import UdpService

@@ -84,11 +84,13 @@ from .lasting_differences import LastingDifferences, with_paths
 from .lost_locks import LostLocks
 from .overlay_requests import OverlayRequests
 from .path_names import PathNames, Refusal
+from .path_restores import PathRestores
 from .pause import pause, resume
 from .queue_requests import QueueRequests
 from .quorum_requests import QuorumRequests
 from .reload_state import ReloadState
 from .request_threads import RequestThreads
+from .restore_runs import RestoreRuns
 from .status_events import MOST_NAMED, Look
 from .tree_catalog import TreeCatalog
 
@@ -142,7 +144,9 @@ class ControlService:
         self._diff = DiffRequests(driver, watches, self.naming, clock)
         self.lasting_differences = LastingDifferences(self._diff.compare, clock)
         self.trees = trees
-        self.history = HistoryRequests(driver, watches, roots, history, self.status)
+        self.restores = RestoreRuns(driver, watches, history, self.status)
+        self.history = HistoryRequests(driver, roots, history, self.restores)
+        self._path_restores = PathRestores(driver, roots, self.restores)
 
     def status(self) -> Status:
         """The status of the agent now."""
@@ -432,7 +436,7 @@ class ControlService:
         executor, absent = self.driver.tree_executors[tree], absent_hosts(self.status(), tree)
         try:
             here = await self._threads.run(partial(executor.store.history.versions, path))
-            remote = await self.history.restore_from_cluster(tree, path, query.version, here)
+            remote = await self._path_restores.restore_from_cluster(tree, path, query.version, here)
             if isinstance(remote, Restored):
                 return success(remote)
             restored = await bring_back(executor, self.roots[tree], path, query.version, absent)
