@@ -43,10 +43,13 @@ _if = click.option(
 @group_options
 @click.pass_context
 def setting(ctx: click.Context, group: str | None, config: Path) -> None:
-    """Read and change settings that all hosts agree on.
+    """Read and change cluster-wide values in the quorum's key-value store.
 
-    They need a quorum (see l2sync quorum). What is read is never older than what anybody was told before. Each change
-    gives a setting a larger version; with --if, a change is made only if nobody else has made one since.
+    They need a quorum (see `l2sync quorum`). For this host's configuration file, with trees and ignore rules, use
+    `l2sync config`.
+
+    A read returns the latest value, on any host. Each change raises a setting's version; with --if, a change is made
+    only if the version is still the given one.
     \f
     A mixed group (`--group`) has no versions, and cannot be watched (docs/compat/clusterconsensus.md).
 

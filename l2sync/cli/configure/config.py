@@ -36,10 +36,16 @@ _AGREED = ("cluster.name", "cluster.ethertype")
 
 @click.group()
 def config() -> None:
-    """Read and change this host's configuration, without an editor.
+    """Read and change this host's configuration file, l2sync.toml.
 
     A KEY is TABLE.KEY, such as cluster.max_rate, or tree.NAME.KEY, such as tree.www.ignore. `man l2sync.toml`
-    describes them. For values that all hosts share through the quorum, see `l2sync setting`.
+    describes them. Other hosts have their own files. `l2sync setting` is something else: cluster-wide values that the
+    quorum stores.
+
+    \b
+    Two keys keep paths from being synced:
+      tree.NAME.ignore   each host keeps its own, such as caches; set on all hosts
+      tree.NAME.exclude  synced among the other hosts, but not stored on this one
     """
 
 

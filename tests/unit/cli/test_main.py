@@ -152,6 +152,39 @@ def test_wrong_usage_is_told_in_a_line(l2sync: Run, words: tuple[str, ...], said
     assert l2sync(*words) == (64, "", said)
 
 
+def test_help_opens_with_the_everyday_commands_and_the_web_ui(l2sync: Run) -> None:
+    _, _, _, everyday, web_ui, *_ = l2sync("--help")[1].split("\n\n")
+    title, *rows = everyday.splitlines()
+    assert title == "Everyday commands:" and rows[0].split()[0] == "status" and len(rows) <= 10
+    assert web_ui.startswith("Web UI:") and "l2sync service enable gate" in web_ui
+
+
+@pytest.mark.parametrize("words", ["", "status", "lock", "config set", "service enable gate"])
+def test_the_help_command_prints_what_the_option_does(l2sync: Run, words: str) -> None:
+    assert l2sync("help", *words.split()) == (0, l2sync(*words.split(), "--help")[1], "")
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("rollback", "did you mean undo?" if "undo" in COMMANDS else "did you mean restore?"),
+        ("history", "did you mean log?"),
+        ("histroy", "did you mean log?"),
+        ("Hosts", "did you mean status?"),
+        ("sync", "did you mean flush?"),
+        ("ui", "l2sync service enable gate"),
+        ("start", "systemctl start l2sync"),
+        ("ignore", "tree.NAME.ignore"),
+        ("help peers", "did you mean status?"),
+        ("help config nosuch", "l2sync config: no such command 'nosuch'"),
+        ("help status all", "l2sync status: it has no subcommands"),
+    ],
+)
+def test_another_word_for_a_command_leads_to_it(l2sync: Run, words: str, advice: str) -> None:
+    status, out, err = l2sync(*words.split())
+    assert (status, out) == (64, "") and advice in err
+
+
 def test_help_tells_of_each_command_without_loading_any(l2sync: Run) -> None:
     status, out, _ = l2sync("--help")
     assert status == 0 and "..." not in out.partition("Commands:")[2]
