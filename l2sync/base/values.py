@@ -5,10 +5,9 @@ Each raises ValueError with a text for users. Every command imports this module,
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Callable, Iterator
-from datetime import datetime, timedelta
+from datetime import datetime
 
 MIN_RATE = 125_000
 """The lowest rate (bytes per second) for data. With a lower one, batches would time out."""
@@ -123,20 +122,20 @@ def format_duration(seconds: float) -> str:
 def parse_time(text: str, now: float) -> float:
     """Convert a time to seconds since 1970, which ``now`` is in, too. Earlier times become 0.
 
-    It is a date of ISO 8601 with an optional time and zone, the last such time of day, a duration before now, `now`,
-    `today`, `yesterday`, or `@` and seconds since 1970. Without a zone, it is local time.
+    It is a date of ISO 8601 with an optional time and zone, a duration before now, `now`, `@` and seconds since 1970,
+    or what `written_time` reads. Without a zone, it is local time.
     """
     word = text.strip()
-    with contextlib.suppress(ValueError, OverflowError, OSError):
-        if (at := _absolute_time(word.upper(), now)) <= MAX_TIME:
-            return max(0.0, at)
-    try:
-        return max(0.0, now - parse_duration(re.sub(r"(?i)\sago$", "", word)))
-    except AmbiguousValue:
-        raise
-    except ValueError:
-        forms = "a time such as 03:00 or 2026-12-25 03:00, nor a duration such as 30m or 2d"
-        raise ValueError(f"{text!r} is not {forms}") from None
+    for parse in (_exact_time, _time_ago, _written_time):
+        try:
+            if (at := parse(word, now)) <= MAX_TIME:
+                return max(0.0, at)
+        except AmbiguousValue:
+            raise
+        except ValueError, OverflowError, OSError:
+            continue
+    forms = "a time such as 03:00, yesterday 14:05 or 2026-12-25 03:00 UTC, nor a duration such as 30m or 2d"
+    raise ValueError(f"{text!r} is not {forms}")
 
 
 def value_faults(key: str, parse: Callable[[str], object], text: str) -> Iterator[tuple[str, str]]:
@@ -147,21 +146,31 @@ def value_faults(key: str, parse: Callable[[str], object], text: str) -> Iterato
         yield key, str(error)
 
 
-def _absolute_time(word: str, now: float) -> float:
+def _exact_time(text: str, now: float) -> float:
+    word = text.upper()
     if word == "NOW":
         return now
     if re.fullmatch(f"@{_NUMBER}", word):
         return float(word[1:])
-    midnight = datetime.fromtimestamp(now).replace(hour=0, minute=0, second=0, microsecond=0, fold=0)  # noqa: DTZ006
-    if word in ("TODAY", "YESTERDAY"):
-        return (midnight - timedelta(days=word == "YESTERDAY")).timestamp()
-    if match := re.fullmatch(r"(\d\d?):(\d\d)(?::(\d\d))?", word, re.ASCII):
-        today = midnight.replace(hour=int(match[1]), minute=int(match[2]), second=int(match[3] or 0))
-        return (today if today.timestamp() <= now else today - timedelta(days=1)).timestamp()
     if word.isdecimal() and len(word) != len("YYYYMMDD"):  # Python would take one of the digits for a separator
         raise ValueError(word)
     date = re.sub(r" ?(UTC|GMT)$", "Z", word)
     return datetime.fromisoformat(re.sub(r"^(\d{4}-\d\d-\d\d)Z$", r"\1T00:00Z", date)).timestamp()
+
+
+def _time_ago(text: str, now: float) -> float:
+    return now - parse_duration(re.sub(r"(?i)\sago$", "", text))
+
+
+def _written_time(text: str, now: float) -> float:
+    from .written_times import AmbiguousZone, written_time  # only here, for a faster start
+
+    if len(text) > _MAX_TEXT:
+        raise ValueError(text)
+    try:
+        return written_time(text, now)
+    except AmbiguousZone as error:
+        raise AmbiguousValue(f"{text!r} is not a time, as {error}") from None
 
 
 def _plain_number(text: str) -> float | None:

@@ -6,9 +6,10 @@ import contextlib
 import re
 import time
 from collections.abc import Iterator
+from datetime import datetime
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from l2sync.base.values import AmbiguousValue, parse_duration, parse_rate, parse_size, parse_time, portable_rate
@@ -110,6 +111,52 @@ def test_what_is_no_time(text: str) -> None:
         parse_time(text, NOW)
 
 
+@pytest.mark.slow
+@pytest.mark.usefixtures("berlin")
+@pytest.mark.parametrize(
+    ("meant", "texts"),
+    [
+        ("2026-12-25T14:05+01", "yesterday 14:05|Yesterday 2:05 p.m.|14:05 yesterday|2:05pm|13:05 UTC|14:05 CET"),
+        ("2026-12-26T11:00+01", "today 11:00|11am|11 AM|10:00Z|11:00 cet|05:00 EST|12:00 UTC+2|19:00 Asia/Tokyo"),
+        ("2026-12-26T00:00+01", "12am|Dec 26|26 December 2026|2026/12/26|12 hours ago"),
+        ("2026-12-27T00:30+14", "00:30 +1400|today 0:30 +14|Dec 27 00:30 +14:00"),
+        ("2026-12-26T11:59:01+01", "Dec 26 11:59:01|Sat 2026-12-26 11:59:01 CET"),
+        ("2025-12-26T12:00:01.25+01", "Dec 26 12:00:01.250000"),
+        ("2024-02-29T03:00+01", "Feb 29 03:00:00"),
+        ("2026-10-25T02:30+02", "Sun Oct 25 02:30:00 CEST 2026"),
+        ("2026-10-25T02:30+01", "Sun Oct 25 02:30:00 CET 2026"),
+        ("2026-09-08T14:05:06+02", "Tue Sep  8 02:05:06 PM CEST 2026|mar 8 set 2026, 14:05:06, CEST"),
+        ("2026-03-04T14:05:06+01", "Wed Mar  4 14:05:06 CET 2026|Wed 04 Mar 2026 02:05:06 PM CET"),
+        ("2026-03-04T14:05:06+01", "Mi 4. Mär 14:05:06 CET 2026|mer. 04 mars 2026 14:05:06 CET"),
+        ("2026-03-04T14:05:06+01", "2026年  3月  4日 水曜日 14:05:06 CET|qua 04 mar 2026 10:05:06 -03"),
+        ("2026-03-04T14:05:06-08", "Wed Mar 4 14:05:06 2026 -0800|Wed, 04 Mar 2026 14:05:06 -0800"),
+        ("2026-03-04T14:05:06-08", "[04/Mar/2026:14:05:06 -0800]|04/Mar/2026:14:05:06 -0800"),
+        ("2026-03-04T14:05:06+01", "2026/03/04 14:05:06|[2026/03/04 14:05:06]|04/Mar/2026:14:05:06"),
+    ],
+)
+def test_times_as_people_and_programs_write_them(meant: str, texts: str) -> None:
+    found = {text: parse_time(text, NOW) for text in texts.split("|")}
+    assert found == dict.fromkeys(found, datetime.fromisoformat(meant).timestamp())
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("berlin")
+@pytest.mark.parametrize("text", ["11:51 IST", "11:51 CST", "Jul 1 14:05 CET", "2026-07-01 14:05 EST"])
+def test_an_ambiguous_zone_is_refused_with_its_offsets(text: str) -> None:
+    with pytest.raises(AmbiguousValue, match=r"may mean [+-]\d{4} or [+-]\d{4}"):
+        parse_time(text, NOW)
+
+
+@pytest.mark.slow
+def test_no_time_is_guessed() -> None:
+    texts = "may|so|a|03/04/2026|03/04/26 10:00|4.3. 10:00|2026/13/01|Feb 30 10:00|Jan 9 27|Dec 2026|Monday 9|1 2 3"
+    texts += "|13pm|10:00-11:00|2-3pm|11:51 XYZ|Jan 9 11:51 XYZ|Jan 9 IST|11:51 UTC CET|11:51 +2500|10:00 11:00|[]|14:"
+    for text in texts.split("|"):
+        with pytest.raises(ValueError, match="is not a time"):
+            parse_time(text, NOW)
+
+
+@settings(deadline=None)  # the first text that may be a date loads dateparser
 @given(st.text("0123456789.:-+@ kKMGibBtps/hdTZ\u212a\u017f\u0130\u0663", max_size=12) | st.text(max_size=12))
 def test_the_parsers_raise_only_value_errors(text: str) -> None:
     for parse in (parse_size, parse_rate, portable_rate, parse_duration, lambda text: parse_time(text, NOW)):

@@ -74,7 +74,7 @@ def test_it_asks_for_what_was_chosen(agent: FakeAgent, l2sync: Run) -> None:
     assert first == SubscribeQuery(8, 0, ("peer", "held"), "www")
     assert isinstance(second, SubscribeQuery) and events.time.time() - 3700 < second.since < events.time.time() - 3500
     told = l2sync("events", "--since", "lately")[2]
-    assert "is not a time such as 03:00 or 2026-12-25 03:00, nor a duration" in told
+    assert "is not a time such as 03:00, yesterday 14:05 or 2026-12-25 03:00 UTC, nor a duration" in told
     assert l2sync("events", "--since", "24:00")[0] == l2sync("events", "--kind", "x")[0] == Code.USAGE
 
 
