@@ -11,6 +11,8 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 TOGETHER_S = 60
 """Deletions belong together if each follows the one before within this many seconds."""
+_RSYNC_WORK_DIRECTORY = b".~tmp~"
+"""Where `rsync --delay-updates` puts files before it renames them. No restore wants those back."""
 DeletionSpans: TypeAlias = dict[int, tuple[int, int]]
 """Deletions to undo: the replica that made them, and the first and last time, in seconds since 1970."""
 
@@ -53,9 +55,11 @@ def last_mass_deletion(shared: SharedTree, since: int) -> DeletionSpans:
 
 
 def _deletions(shared: SharedTree, since: int) -> Iterator[tuple[Entry, int]]:
-    """The paths deleted since then that were not moved, each with its time, in seconds since 1970."""
+    """The paths deleted since then, each with its time (s since 1970), without moves and rsync's work files."""
     for path, at in shared.tree.tombstones():
-        if at >= since and (entry := shared.tree.get(path)) is not None and entry.dot[1] and not entry.moved:
+        if at < since or _RSYNC_WORK_DIRECTORY in path.split(b"/"):
+            continue
+        if (entry := shared.tree.get(path)) is not None and entry.dot[1] and not entry.moved:
             yield entry, at
 
 

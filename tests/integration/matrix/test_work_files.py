@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import time
 from collections.abc import Iterable, Iterator
@@ -66,10 +65,9 @@ def assert_held_and_undone(cluster: Cluster, mistake: str) -> None:
         run(writer, mistake)
     assert wait(lambda: holders(cluster) == [writer.number])
     done = other.ask("restore", "www")
-    # The hold reaches back to a deployment's deletions, whose work files may have no kept versions (docs/limits.md).
-    missing = re.findall(r"site/[^\s,;]+", done.stderr)
-    assert done.returncode == 0 or (missing and all("/.~tmp~" in path for path in missing)), done.stderr
+    assert done.returncode == 0, done.stderr
     cluster.flush()
+    assert not list(other.tree.rglob(".~tmp~"))
     assert all(before.items() <= judge.snapshot(agent.tree).items() for agent in cluster.agents)
 
 
