@@ -72,7 +72,7 @@ def test_what_only_the_holder_ever_had_is_named_and_harms_nobody() -> None:
     lose(world, a, b"a", b"b")
     answer = decide(world, a, Verdict.RESTORE)
     assert not answer.ok and answer.detail.startswith(
-        "www: 0 of 42 entries are back; no node that is online has the others: a, a/f0, a/f10, a/f12, a/f14 and 37 more"
+        "www: 0 of 42 entries are back; no online host has the others: a, a/f0, a/f10, a/f12, a/f14 and 37 more"
     )
     b = world.add()
     world.start(b)
@@ -259,7 +259,7 @@ def test_what_nobody_has_kept_is_named() -> None:
         del host.disk.kept[TreePath(b"a/f4")]
     answer = decide(world, c, Verdict.RESTORE)
     assert not answer.ok
-    assert answer.detail == "www: 20 of 21 entries are back; no node that is online has the others: a/f4"
+    assert answer.detail == "www: 20 of 21 entries are back; no online host has the others: a/f4"
 
 
 def test_who_wants_it_back_hears_of_it_though_the_trees_differ_in_something_else_for_ever(
@@ -276,4 +276,19 @@ def test_who_wants_it_back_hears_of_it_though_the_trees_differ_in_something_else
     for host in (b, c):
         del host.disk.kept[TreePath(b"a/f4")]
     answer = decide(world, a, Verdict.RESTORE, patience=60)
-    assert answer.detail == "www: 20 of 21 entries are back; no node that is online has the others: a/f4"
+    assert answer.detail == "www: 20 of 21 entries are back; no online host has the others: a/f4"
+
+
+def test_the_work_files_of_an_rsync_just_before_stay_deleted() -> None:
+    world = filled()
+    a, b, _ = world.hosts
+    before = contents(b)
+    world.write(a, b".~tmp~/page", b"new")
+    settled(world)
+    world.delete(a, b".~tmp~")
+    world.delete(a, b"a")
+    world.run(3 * SECOND)
+    settled(world)
+    assert decide(world, a, Verdict.RESTORE).detail == "www: 21 of 21 entries are back"
+    settled(world)
+    assert contents(a) == contents(b) == before

@@ -25,7 +25,7 @@ _SAYINGS = {
     "tree_warning": "{tree}: {reason}",
     "deletion_waits": "{tree}: a mass deletion waits in case the files come back: {reason}",
     "brake_opened": "{tree}: {by} allows mass deletions for {seconds} s",
-    "decided": "{tree}: {by} has decided: {how}",
+    "decided": "{tree}: {by} {action}",
     "set_aside": "{tree}: moved aside to {place}",
     "not_restored": "{tree}: {path} cannot be restored: {reason}",
     "restored_narrowed": "{tree}: {path} is restored, but {reason}",

@@ -27,9 +27,10 @@ from l2sync.node.safety.rollback import reissue
 from l2sync.node.tree.merge_plan import make_plan
 from l2sync.node.tree.shared_tree import SharedTree
 
-_CHANGED = "it was changed meanwhile: run the restore again"
-_ABOVE = "a directory above it was changed meanwhile, or could not be restored"
-_NOT_EMPTY = "the directory is not empty"
+_CHANGED = "it was changed during the restore: run the command again"
+_ABOVE = "a directory above it was changed during the restore, or could not be restored: run the command again"
+_INTERNAL = "an internal error stopped the restore: see the agent's log"
+_NOT_EMPTY = "the directory is not empty: move its content away, and run the command again"
 
 
 def obstacle(shared: SharedTree) -> str | None:
@@ -162,7 +163,7 @@ class RestoreCommits(Component):
     def forget(self, shared: SharedTree, now: int) -> None:
         """The disk's answers about this tree are dropped from now on."""
         for key in [key for key, one in self._running.items() if one.shared is shared]:
-            self.ctx.emit(Answer(self._running.pop(key).request, False, "an error in the agent: see its log"))
+            self.ctx.emit(Answer(self._running.pop(key).request, False, _INTERNAL))
 
 
 def _protects(entry: Entry, assumed: Entry | None) -> bool:

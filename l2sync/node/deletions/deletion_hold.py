@@ -49,6 +49,8 @@ _LOOK_AGAIN = 2_000_000_000
 _MOST_OPEN_S = 7 * 24 * 3600
 """The longest time in seconds for which a user can allow mass deletions."""
 _DONE = {Verdict.APPROVE: "approved", Verdict.RESTORE: "being restored"}
+_RESTORING = "the files are being restored"
+_ACTIONS = {Verdict.APPROVE: "approves the held changes", Verdict.RESTORE: "restores the files"}
 
 
 class HoldManager(Component):
@@ -106,7 +108,7 @@ class HoldManager(Component):
             return seen
         if hold.verdict is Verdict.RESTORE:
             kept = self._undo(shared, seen, now)
-            self._release(shared, "restoring")
+            self._release(shared, _RESTORING)
             return kept
         return self._look_again(shared, hold, seen, now)
 
@@ -225,7 +227,7 @@ class HoldManager(Component):
     def _free(self, shared: SharedTree, session: int) -> None:
         """A session no longer holds the tree."""
         if shared.holds.by_peers.pop(session, None) is not None and shared.paused is None:
-            self.ctx.notify("tree_released", tree=shared.name, reason="no node holds it any more")
+            self.ctx.notify("tree_released", tree=shared.name, reason="no host holds it any more")
 
     def _kept_elsewhere(self, shared: SharedTree, session: int, kept: Elsewhere) -> None:
         if not shared.holds.deletions_elsewhere:
@@ -288,7 +290,7 @@ class HoldManager(Component):
                 self._open(shared, message, name, now)
                 resting = shared.holds.deletions is not None and shared.holds.deletions.loss is None
                 if (not resting or message.seconds) and self._decide(shared, message.verdict, now):
-                    self.ctx.notify("decided", "warning", tree=shared.name, how=_DONE[message.verdict], by=name)
+                    self._log_decision(shared, message.verdict, name)
 
     # --- deciding ---------------------------------------------------------------------------------
 
@@ -322,11 +324,13 @@ class HoldManager(Component):
             self.ctx.cluster.send(Kind.DECISION, body, now)
         self._open(shared, request, self.ctx.name, now)
         if self._decide(shared, request.verdict, now):
-            how = _DONE[request.verdict]
-            self.ctx.notify("decided", "warning", tree=shared.name, how=how, by=self.ctx.name)
+            self._log_decision(shared, request.verdict, self.ctx.name)
         if not follows:
             names = [*holders.values(), *([self.ctx.name] if asked else [])]
             self.ctx.emit(Answer(request.request, True, self._decided(shared, request, names)))
+
+    def _log_decision(self, shared: SharedTree, verdict: Verdict, host: str) -> None:
+        self.ctx.notify("decided", "warning", tree=shared.name, how=_DONE[verdict], by=host, action=_ACTIONS[verdict])
 
     def _decided(self, shared: SharedTree, request: DecideRequest, names: list[str]) -> str:
         parts = [f"{_DONE[request.verdict]} on {', '.join(names)}"] if names else []
@@ -376,7 +380,7 @@ class HoldManager(Component):
         paths = shared.local_only.gone()
         let_go(self.ctx, shared, list(shared.local_only.known), set(), now, undo=True)
         shared.changed_at = now
-        self.pending_deletions.over(shared, "restoring", now)
+        self.pending_deletions.over(shared, _RESTORING, now)
         shared.deletion_guard.forget(now)
         self.deletion_restore.fetch(shared, paths, now)
         return True

@@ -146,7 +146,7 @@ class DeletionRestore(Component):
         for pending in self._requests.values():
             if (name := pending.holders.pop(session, None)) is not None:
                 pending.lost += 1
-                pending.names.append(f"everything that {name} held, which is offline")
+                pending.names.append(f"the files held on {name}, which went offline")
             if pending.asked == session:
                 pending.awaits_answer = False
 
@@ -168,7 +168,7 @@ class DeletionRestore(Component):
         """The disk's answers about this tree are dropped from now on, so nobody may wait for them."""
         for pending in [request for request in self._requests.values() if request.shared is shared]:
             del self._requests[pending.request]
-            why = "an internal error has ended the restore, see the log of the agent; repeat it in a few seconds"
+            why = "an internal error stopped the restore: see the agent's log, and try again in a few seconds"
             self.ctx.emit(Answer(pending.request, False, f"{shared.name}: {why}"))
 
     # --- time -------------------------------------------------------------------------------------
@@ -249,7 +249,7 @@ class DeletionRestore(Component):
         lost = pending.lost + len(pending.expected.paths)
         names = ", ".join(filter(None, (*pending.names, _listed(sorted(pending.expected.paths)))))
         back = f"{pending.shared.name}: {pending.count - lost:,} of {pending.count:,} entries are back"
-        detail = f"{back}; no node that is online {'may restore' if pending.notes else 'has'} the others: {names}"
+        detail = f"{back}; no online host {'may restore' if pending.notes else 'has'} the others: {names}"
         parts = [detail if lost else back, *dict.fromkeys(pending.notes)]
         if pending.shared.setup.exclude:
             parts.append("paths that this host excludes may not be counted: check them on a host that has them")

@@ -123,11 +123,11 @@ class Holds:
     @property
     def _choice(self) -> str:
         return (
-            f"`l2sync restore {self.tree}` restores the files, `l2sync approve {self.tree}` deletes them on all nodes"
+            f"`l2sync restore {self.tree}` restores the files, `l2sync approve {self.tree}` deletes them on all hosts"
         )
 
     @property
     def _choice_of_all(self) -> str:
         """The choice in words. To approve an empty mount point empties every host, so the text says that."""
-        restore = f"`l2sync restore {self.tree}` takes the content of the other nodes"
-        return f"{restore}, `l2sync approve {self.tree}` makes all nodes like the held tree, deletions included"
+        restore = f"`l2sync restore {self.tree}` takes the content of the other hosts"
+        return f"{restore}, `l2sync approve {self.tree}` makes all hosts like the held tree, deletions included"

@@ -200,10 +200,10 @@ class LocalUndo(Component):
         holders = shared.parts.by_holders(ready, (change.path for change in changes if change.what != "added"))
         if unavailable := holders.get(frozenset()):
             what = display_path(unavailable[0]) if ready else shared.name
-            return False, f"no other node that has {what} is online: the old content cannot be fetched now"
+            return False, f"no other host that has {what} is online, so nothing was undone: try again when one is"
         let_go(self.ctx, shared, paths, set(), now)
         self.ctx.notify("local_undone", "warning", tree=shared.name, count=len(changes))
         count = "one local change is" if len(changes) == 1 else f"{len(changes)} local changes are"
         if not changes:
-            return True, f"{shared.name}: directories get back the times that the others have"
+            return True, f"{shared.name}: directories get back the times that they have on the other hosts"
         return True, f"{shared.name}: {count} undone; what was written here is in .l2sync/aside at the tree's root"

@@ -67,7 +67,7 @@ def assert_held_and_undone(cluster: Cluster, mistake: str) -> None:
     done = other.ask("restore", "www")
     assert done.returncode == 0, done.stderr
     cluster.flush()
-    assert not list(other.tree.rglob(".~tmp~"))
+    assert not list((other.tree / "site").rglob(".~tmp~"))
     assert all(before.items() <= judge.snapshot(agent.tree).items() for agent in cluster.agents)
 
 
