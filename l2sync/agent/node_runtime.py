@@ -220,7 +220,7 @@ class NodeRuntime:
             nursery.start_soon(self._tell_wall)
             nursery.start_soon(self._write_changes)
             nursery.start_soon(self.control_service.events.run)
-            nursery.start_soon(self.control_service.restores.run)
+            nursery.start_soon(self.control_service.run_history)
             nursery.start_soon(self.control_service.lasting_differences.run)
             nursery.start_soon(self._feeds.run)
             nursery.start_soon(self._lost_locks.expire)

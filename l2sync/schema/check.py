@@ -36,7 +36,7 @@ class Level(IntEnum):
     CRITICAL = 2
 
 
-_CRITICAL = {"held", "paused", "refused", "link", "index", "options", "majority"}
+_CRITICAL = {"held", "paused", "refused", "link", "index", "options", "majority", "restore"}
 _QUIET = {"away", "local", "waiting"}
 """Problems that are no warning by themselves. A node that is away becomes one after ``--max-away``."""
 

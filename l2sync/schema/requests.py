@@ -60,19 +60,24 @@ class FlushQuery(msgspec.Struct, frozen=True, tag="flush", tag_field="request"):
     """Answered when all online nodes have everything that is on disk here now.
 
     ``everybody``: wait until all expected nodes are online and have it. Code ``timeout``: the text says what is missing
-    on which node.
+    on which node. ``ends_deployment``: later changes on this host belong to another deployment.
     """
 
     tree: str | None = None
     timeout_s: Seconds | None = None
     everybody: bool = False
+    ends_deployment: bool = False
 
 
 class LockQuery(msgspec.Struct, frozen=True, tag="lock", tag_field="request"):
-    """Answered when all other nodes are locked out of these paths. Code ``timeout``: the text names the holders."""
+    """Answered when all other nodes are locked out of these paths. Code ``timeout``: the text names the holders.
+
+    What is changed under the lock is one deployment, with this ``label``.
+    """
 
     paths: tuple[Named, ...]
     wait_s: Seconds | None = None
+    label: str = ""
 
 
 class UnlockQuery(msgspec.Struct, frozen=True, tag="unlock", tag_field="request"):
@@ -191,11 +196,12 @@ class RestoreQuery(msgspec.Struct, frozen=True, tag="restore", tag_field="reques
     """Restore a version of a file (None: the newest), or all deleted files of a directory.
 
     The answer is a :class:`Restored`. For a whole tree, it restores a mass deletion, and the answer is a text. Code
-    ``failed``: nothing could be restored.
+    ``failed``: nothing could be restored. ``exclude``: gitignore patterns of paths that stay as they are.
     """
 
     where: Named
     version: str | None = None
+    exclude: tuple[str, ...] = ()
 
 
 class LogQuery(msgspec.Struct, frozen=True, tag="log", tag_field="request"):

@@ -5,16 +5,19 @@ from __future__ import annotations
 from collections import Counter
 
 import msgspec
+from msgspec.structs import asdict, astuple
 
 from l2sync.base.display_path import display_path
 
-from .history import Action, Deployment, RestorePlan, RestoreStep
+from .history import Action, Deployment, DeploymentKind, RestorePlan, RestoreStep
 
 
 class ShownDeployment(msgspec.Struct, frozen=True):
-    """Changes that one node made without a pause, from ``first_ms`` to ``last_ms`` since 1970.
+    """One writer's piece of work, from ``first_ms`` to ``last_ms`` since 1970. ``id`` is the same on all hosts.
 
     ``directory``: the deepest one that has them all. ``counts``: by kind of change. ``paths``: the first few.
+    ``total``: all of its changes, also outside of the path that was asked for. ``undoes``: the id that an undo has
+    reverted. ``unfinished``: it runs, or was interrupted.
     """
 
     tree: str
@@ -25,10 +28,20 @@ class ShownDeployment(msgspec.Struct, frozen=True):
     directory_base64: bytes
     counts: dict[str, int]
     paths: tuple[str, ...]
+    id: str
+    user: str
+    kind: DeploymentKind
+    label: str
+    undoes: str
+    unfinished: bool
+    total: int
 
 
 class ShownStep(msgspec.Struct, frozen=True):
-    """What a restore does at a path. ``source``: the node that has the content. ``error``: why it can't be done."""
+    """What a restore does at a path. ``source``: the node that has the content. ``error``: why it can't be done.
+
+    ``changed_since``: that is a change after the deployment, which ``force`` overrides.
+    """
 
     path: str
     path_base64: bytes
@@ -38,10 +51,11 @@ class ShownStep(msgspec.Struct, frozen=True):
     source: str
     error: str
     detail: str
+    changed_since: bool
 
 
 class ShownPlan(msgspec.Struct, frozen=True):
-    """A restore, or its preview. To restore before ``started`` undoes it.
+    """An undo or a restore, or its preview. ``deployment``: the id by which to undo it. ``undone``: what it reverts.
 
     ``steps`` and ``failed`` have the first 20,000 each in the HTTP API. ``counts`` has all: by action, or as "failed".
     """
@@ -57,18 +71,19 @@ class ShownPlan(msgspec.Struct, frozen=True):
     warnings: tuple[str, ...]
     applied: bool
     started: float
+    deployment: str
+    undone: ShownDeployment | None
 
 
 def shown_deployment(one: Deployment) -> ShownDeployment:
-    directory, paths = (display_path(one.directory), one.directory), tuple(map(display_path, one.paths))
-    return ShownDeployment(one.tree, one.author, one.first_ms, one.last_ms, *directory, one.counts, paths)
+    fields = asdict(one)
+    fields.update(directory=display_path(one.directory), paths=tuple(map(display_path, one.paths)))
+    del fields["node"]
+    return ShownDeployment(**fields, directory_base64=one.directory)
 
 
 def _shown_steps(steps: list[RestoreStep]) -> tuple[ShownStep, ...]:
-    return tuple(
-        ShownStep(display_path(one.path), one.path, one.action, one.kind, one.size, one.source, one.error, one.detail)
-        for one in steps
-    )
+    return tuple(ShownStep(display_path(step.path), *astuple(step)) for step in steps)
 
 
 def shown_plan(plan: RestorePlan, max_steps: int | None = None) -> ShownPlan:
@@ -84,4 +99,6 @@ def shown_plan(plan: RestorePlan, max_steps: int | None = None) -> ShownPlan:
         warnings=plan.warnings,
         applied=plan.applied,
         started=plan.started,
+        deployment=plan.deployment,
+        undone=None if plan.undone is None else shown_deployment(plan.undone),
     )

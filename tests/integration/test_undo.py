@@ -4,6 +4,7 @@ import json
 import os
 import pty
 import random
+import re
 import shlex
 import signal
 import stat
@@ -113,7 +114,9 @@ def test_a_deployment_is_undone_and_so_is_that(site, host):
     done = site.restore(before, host=host)
     assert site.state() == good and (site.agents[0].tree / "first").read_text() == "outside\n"
     assert "nothing changed" in site.restore(before, host=host).stdout
-    site.restore(*shlex.split(done.stdout.partition("to undo this: ")[2])[-3:], "--yes", host=2)
+    line = shlex.split(done.stdout.partition("to undo this: l2sync ")[2])
+    assert site.agents[2].ask(*line, "--yes").returncode == 0
+    site.flush(2)
     assert site.state() == bad
     assert json.loads(site.agents[0].ask("conflicts", "--json").stdout) == []
 
@@ -276,17 +279,28 @@ def test_versions_of_other_hosts_are_listed_and_restored(site):
     assert (a.tree / site.name / "g").read_text().endswith("4\n"), "not the older one that is kept here"
 
 
-def test_the_log_has_the_line_that_undoes_a_deployment(site):
-    site.run("for n in a b c; do echo $PWD $n > $n; done; sleep 3")
+def test_the_time_of_a_deployment_in_the_log_restores_what_was_before_it(site):
+    site.run("for n in a b c; do echo $PWD $n > $n; done")
     good = site.state()
     site.run("echo 2 > a; rm b; echo 3 > d")
     for agent in site.agents:
-        found = map(json.loads, agent.ask("log", f"www:{site.name}", "-d", "--json").stdout.splitlines())
-        assert list(found)[-1]["counts"] == {"added": 1, "changed": 1, "deleted": 1, "moved": 0}
-    line = site.agents[1].ask("log", f"www:{site.name}", "-d").stderr.partition("to undo the last: l2sync ")[2]
-    assert site.agents[0].ask(*shlex.split(line), "--yes").returncode == 0, "also where it was logged earlier"
-    site.flush(0)
+        last = json.loads(agent.ask("log", f"www:{site.name}", "-d", "--json").stdout.splitlines()[-1])
+        assert last["counts"] == {"added": 1, "changed": 1, "deleted": 1, "moved": 0}
+    site.restore(f"@{last['first_ms'] / 1000}", host=2)
     assert site.state() == good
+
+
+def test_excluded_paths_stay_and_the_preview_shows_how_the_time_was_read(site):
+    before = site.run("echo $PWD > page; mkdir uploads")
+    site.run("echo bad > page; mkdir -p new/files; touch uploads/order new/files/a new/b x.log; chmod 700 uploads")
+    full = site.agents[0].tree / site.name / "new/files"
+    patterns = "--exclude", "/uploads/", "--exclude", str(full), "--exclude", "*.log", "--exclude", "uplods"
+    done = site.restore(before, "--yes", *patterns)
+    assert site.state().keys() == {".", "page", "uploads", "uploads/order", "new", "new/files", "new/files/a", "x.log"}
+    assert site.state()["page"][0] != b"bad\n" and site.state()["uploads"][2][0] == "0o40700"
+    assert "--exclude uplods matches nothing" in done.stderr and "--exclude *.log" not in done.stderr
+    assert re.search(r"to \d{4}-\d\d-\d\d [\d:]{8} \S+ \(\d+ ?s ago\)", done.stdout)
+    assert "matches no path" in site.restore(before, "--yes", "--exclude", "", code=64).stderr
 
 
 def test_bad_arguments_change_nothing(site):
@@ -328,9 +342,14 @@ def test_a_restore_whose_agent_is_killed_is_finished_by_the_same_line(site):
         assert wait(lambda: "bad" not in (agent.tree / site.name / "1").read_text())
         agent.end(signal.SIGKILL)
     agent.start()
-    site.cluster.settle()
-    site.restore(before)
-    assert site.state() == good
+    assert wait(lambda: "a restore was interrupted" in agent.ask("status").stdout)
+    status = json.loads(agent.ask("status", "--json").stdout)
+    (text,) = (problem["text"] for problem in status["problems"] if problem["code"] == "restore")
+    assert not status["in_sync"] and agent.ask("status", "--check").returncode == 2
+    site.flush(0)
+    assert agent.ask(*shlex.split(text.split("`")[1])[1:], "--yes").returncode == 0
+    site.flush(0)
+    assert site.state() == good and "interrupted" not in agent.ask("status").stdout
 
 
 def test_an_agent_of_the_last_release_takes_a_restore_and_is_named(place):

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
+from l2sync.agent.history.marks import Marks
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
@@ -38,6 +39,7 @@ class AgentStatus:
         attendance: Attendance,
         quorum: QuorumRequests,
         positions: ReportPositions,
+        marks: Marks,
         sessions_failed: int,
         clock: Callable[[], int],
     ) -> None:
@@ -47,7 +49,7 @@ class AgentStatus:
         """The number of this agent's earlier sessions that an error has ended."""
         self._driver = driver
         self._watches = watches
-        self._quorum = quorum
+        self._quorum, self._marks = quorum, marks
         self._positions = positions
         self._clock = clock
         self._port_faults: list[str] = []
@@ -90,7 +92,7 @@ class AgentStatus:
         others += self._lease_problems()
         for name, watch in self._watches.items():
             others += (ProblemInfo("mounted", f"{name}: {text}", name) for text in watch.mount_faults)
-        return judge(told, (*self._hindrances(status), *unseen), warnings=others)
+        return judge(told, (*self._hindrances(status), *unseen, *self._marks.problems()), warnings=others)
 
     def _lease_problems(self) -> Iterable[ProblemInfo]:
         """The trees in which a file's writers can go unseen."""

@@ -1,10 +1,11 @@
-"""Users' requests about the past: deployments, the versions of the whole cluster, and point-in-time restores."""
+"""Users' requests about the past: deployments, undos, the versions of all hosts, and point-in-time restores."""
 
 from __future__ import annotations
 
 import math
+import shlex
 import time
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -12,46 +13,59 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.agent.history.cluster import merged_versions
-from l2sync.agent.history.local import LocalHistory
+from l2sync.agent.history.deployments import newest
+from l2sync.agent.history.marks import Marks
+from l2sync.agent.history.past import Past
 from l2sync.agent.history.report import scope_warnings
+from l2sync.agent.history.selection import Selection
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, TreePath
-from l2sync.schema.history import Deployment, DeploymentsQuery, HistoryQuery, RestoreBeforeQuery, RestorePlan
-from l2sync.schema.requests import KeptVersion
+from l2sync.modtree.exclude_rules import ExcludeRules
+from l2sync.schema.history import Deployment, DeploymentsQuery, HistoryQuery, RestoreBeforeQuery, RestorePlan, UndoQuery
+from l2sync.schema.requests import KeptVersion, Reply, success
 from l2sync.schema.wording import date_time
 
 from .path_names import PathNames, Refusal
-from .restore_runs import RestoreRuns
+from .restore_runs import Purpose, RestoreRuns, exclude_rules
+from .undos import Undos, as_received
 
 
 class HistoryRequests:
     """Answers requests about the past of the trees. Methods raise Refusal."""
 
-    def __init__(self, driver: Driver, roots: Mapping[str, Path], local: LocalHistory, runs: RestoreRuns) -> None:
-        self._driver, self._roots, self._local, self._runs = driver, roots, local, runs
+    def __init__(self, driver: Driver, roots: Mapping[str, Path], marks: Marks, runs: RestoreRuns) -> None:
+        self._driver, self._roots, self._runs = driver, roots, runs
         self._naming = PathNames(roots)
+        self.undos = Undos(driver, marks, runs)
 
-    async def answer(self, query: HistoryQuery) -> object:
-        """The data of the reply."""
+    async def answer(self, query: HistoryQuery) -> Reply:
+        """Carry out a request."""
         if isinstance(query, DeploymentsQuery):
             return await self._deployments(query)
-        restore = partial(self._restore_before, query)
-        return await (restore() if query.dry_run else self._runs.detached(restore))
+        work: Callable[[], Awaitable[object]]
+        if isinstance(query, UndoQuery):
+            work = partial(self.undos.undo, query, self._naming.trees(query.tree or None))
+        else:
+            work = partial(self._restore_before, query)
+        return success(await (work() if query.dry_run else self._runs.detached(work)))
 
-    async def _deployments(self, query: DeploymentsQuery) -> list[Deployment]:
+    async def _deployments(self, query: DeploymentsQuery) -> Reply:
         name, path = (None, ROOT) if query.where is None else self._naming.tree_or_path(query.where)
-        found = list[Deployment]()
+        found, unasked = list[Deployment](), dict[str, str]()
         for tree in self._naming.trees(name):
+            cluster = self._runs.cluster(tree)
             try:
-                found += await self._local.deployments(tree, path, query.since, query.limit)
+                found += await cluster.deployments(path, query.since, query.limit, query.each)
             except CallFailed as error:
                 raise Refusal("failed", f"{tree}: {error}") from None
+            unasked |= cluster.failures
         if query.where is not None and not found:
             self._naming.refuse_mistyped_tree(query.where)
-        latest = sorted(found, key=lambda one: one.first_ms)[-query.limit :]
-        return [replace(one, node=self._driver.node.ctx.name) for one in latest]
+        latest = [replace(one, node=self._driver.node.ctx.name) for one in newest(found, query.limit, query.each)]
+        hosts = sorted(unasked.keys() & {deployment.author for deployment in latest})
+        return success(latest[::-1], "\n".join(as_received(host, unasked[host]) for host in hosts))
 
     async def versions(self, place: tuple[str, TreePath] | None, since: float) -> tuple[list[KeptVersion], list[str]]:
         """The versions on all hosts, of a path or of all trees, and sentences on the hosts that could not be asked."""
@@ -75,6 +89,21 @@ class HistoryRequests:
         if path not in past.images and path not in self._driver.node.trees[tree].tree:
             raise Refusal("failed", f"{tree} has no synced path {display_path(path)}, and had none at {when}")
         top = self._driver.node.trees[tree].tree.get(path)
-        done = await self._runs.restore(tree, path, cluster, past, query.dry_run, query.plan)
+        selection = Selection(path, exclude=exclude_rules(query.exclude, tree, self._roots[tree]))
+        words = ["l2sync", "restore", f"{tree}:{display_path(path)}", "--before", f"@{query.before:.3f}"]
+        words += ["--log-of", query.log_of or cluster.own_name, *(f"--exclude={word}" for word in query.exclude)]
+        purpose, expected = Purpose(shlex.join(words), f"to {when}"), (query.plan,) if query.plan else ()
+        done = await self._runs.restore(tree, cluster, past, selection, purpose, query.dry_run, expected)
         warnings = *done.warnings, *scope_warnings(past, query.log_of or cluster.own_name, top)
-        return replace(done, warnings=warnings, node=cluster.own_name)
+        idle = await trio.to_thread.run_sync(_idle_patterns, query.exclude, selection, past)
+        return replace(done, warnings=(*warnings, *idle))
+
+
+def _idle_patterns(words: Sequence[str], selection: Selection, past: Past) -> list[str]:
+    """Sentences on the patterns that spare nothing, as after a typo."""
+    idle = []
+    for word, pattern in zip(words, selection.exclude.patterns, strict=False):
+        alone = Selection(selection.top, exclude=ExcludeRules([pattern.removeprefix("!")]))
+        if not any(map(alone.excludes, past.images)):
+            idle.append(f"--exclude {word} matches nothing that has changed since that time")
+    return idle

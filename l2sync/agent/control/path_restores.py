@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from l2sync.agent.history.cluster import merged_versions
+from l2sync.agent.history.selection import Selection
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.base.display_path import display_path
@@ -19,7 +21,11 @@ from l2sync.schema.requests import Restored
 from l2sync.store.history.kept import Kept
 
 from .path_names import Refusal
-from .restore_runs import RestoreRuns
+from .restore_runs import Purpose, RestoreRuns
+
+
+def _purpose(tree: str, path: TreePath) -> Purpose:
+    return Purpose(shlex.join(("l2sync", "restore", f"{tree}:{display_path(path)}")))
 
 
 class PathRestores:
@@ -59,7 +65,7 @@ class PathRestores:
             past = await cluster.past(path, None, (entry.host, cluster.own_name))
         except CallFailed:
             return None
-        restore = partial(self._runs.restore, tree, path, cluster, past, only_missing=True)
+        restore = partial(self._runs.restore, tree, cluster, past, Selection(path, True), _purpose(tree, path))
         if only_whole and any(step.error for step in (await restore(True)).steps):
             return None
         return self._restored(await self._runs.detached(restore))
@@ -78,7 +84,8 @@ class PathRestores:
             past = await cluster.past(path, kept.kept_ns // 1_000_000, kept.hosts[:1])
         except CallFailed as error:
             raise Refusal("failed", f"{kept.hosts[0]} keeps this version: restore it there ({error})") from None
-        return self._restored(await self._runs.detached(partial(self._runs.restore, tree, path, cluster, past)))
+        restore = partial(self._runs.restore, tree, cluster, past, Selection(path), _purpose(tree, path))
+        return self._restored(await self._runs.detached(restore))
 
     def _restored(self, done: RestorePlan) -> Restored:
         note = "".join(f"; {warning}" for warning in done.warnings)

@@ -17,7 +17,7 @@ _ALLOWED = {
     "lag tree_hosts trees search deployments diff",
     Rights.OPERATE: "lock unlock lease renew_lease release_lease rescan resolve restore decide pause resume queue_send "
     "queue_receive queue_renew queue_free queue_free_id queue_return queue_leave queue_name queue_clear queue_redrive "
-    "restore_before",
+    "undo restore_before",
 }
 NEEDED = {request: rights for rights, requests in _ALLOWED.items() for request in requests.split()}
 """By the request's tag. All others, also future ones, need `Rights.ADMIN`."""

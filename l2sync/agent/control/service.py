@@ -14,6 +14,7 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.agent.history.local import LocalHistory
+from l2sync.agent.history.marks import Marks
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
@@ -129,12 +130,13 @@ class ControlService:
         clock: Callable[[], int] = time.monotonic_ns,
     ) -> None:
         self.driver = driver
-        self.agent_status = AgentStatus(driver, watches, attendance, quorum, positions, sessions_failed, clock)
+        self._marks = marks = Marks(driver)
+        self.agent_status = AgentStatus(driver, watches, attendance, quorum, positions, marks, sessions_failed, clock)
         self.change_log = change_log
         self.watches = watches
         self.roots = roots
         self.naming = PathNames(roots)
-        self.locks = ClientLocks(driver, watches, self.naming, self.agent_status, lost_locks)
+        self.locks = ClientLocks(driver, watches, self.naming, self.agent_status, lost_locks, marks)
         self.quorum, self.queues, self.overlay, self.reloads = quorum, queues, overlay, reloads
         self.events = EventSource(journal, driver.tree_executors, self.look, self._glance, driver.coalesced_timers)
         self.hook_reports = HookReports(hooks, clock)
@@ -144,9 +146,17 @@ class ControlService:
         self._diff = DiffRequests(driver, watches, self.naming, clock)
         self.lasting_differences = LastingDifferences(self._diff.compare, clock)
         self.trees = trees
-        self.restores = RestoreRuns(driver, watches, history, self.status)
-        self.history = HistoryRequests(driver, roots, history, self.restores)
+        self.restores = RestoreRuns(driver, watches, history, marks, self.status)
+        self.history = HistoryRequests(driver, roots, marks, self.restores)
         self._path_restores = PathRestores(driver, roots, self.restores)
+
+    async def run_history(self) -> None:
+        """Record deployments and carry out restores, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._marks.run)
+            await self._marks.load()
+            nursery.start_soon(self.restores.run)
+            await self.history.undos.finish_interrupted()
 
     def status(self) -> Status:
         """The status of the agent now."""
@@ -170,8 +180,8 @@ class ControlService:
                 return success(self.agent_status.lag(trees, histories))
             case FlushQuery():
                 return success(text=await self._flush(query))
-            case LockQuery(paths, wait):
-                await self.locks.lock(paths, wait, held)
+            case LockQuery(paths, wait, label):
+                await self.locks.lock(paths, wait, held, label)
             case UnlockQuery():
                 await self.locks.unlock(held)
             case RescanQuery(tree):
@@ -218,7 +228,7 @@ class ControlService:
             case _ if isinstance(query, BrowseQuery):
                 return success(await self._browse.answer(query))
             case _ if isinstance(query, HistoryQuery):
-                return success(await self.history.answer(query))
+                return await self.history.answer(query)
             case _ if isinstance(query, TreeQuery):
                 return success(await self.trees.answer(query))
             case _:
@@ -239,10 +249,13 @@ class ControlService:
     async def _flush(self, query: FlushQuery) -> str:
         names = self.naming.trees(query.tree)
         try:
-            return await flush(query, names, self.driver, self.watches, self.agent_status)
+            text = await flush(query, names, self.driver, self.watches, self.agent_status)
         except Refusal as refusal:
             trees = (tree for tree in (await self._status_with_paths()).trees if tree.name in names)
             raise Refusal(refusal.code, with_paths(str(refusal).split("\n"), trees)) from None
+        for name in names if query.ends_deployment else ():
+            self._marks.flushed(name)
+        return text
 
     async def _pause(self, query: PauseQuery | ResumeQuery) -> str:
         name = self.naming.tree_of(query.where)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
+from l2sync.schema.history import Deployment
 from l2sync.store.history.kept_content import WantedChunk
+from l2sync.store.index.deployment_marks import Mark
 
 from .past import Past
 
@@ -29,10 +31,41 @@ class PastCall(TreeCall, frozen=True, tag="past"):
 
 
 class PastPage(msgspec.Struct, frozen=True):
-    """``rest``: where the next page starts; None after the last."""
+    """``rest``: where the next page starts; None after the last. ``deployment``: the one of an `UndoCall`."""
 
     past: Past
     rest: bytes | None = None
+    deployment: Deployment | None = None
+
+
+class UndoCall(TreeCall, frozen=True, tag="undo"):
+    """The reply is a `PastPage` of one of the callee's own deployments; None if it has none with this id."""
+
+    id: str
+    is_marked: bool = False
+    start: bytes = b""
+
+
+class DeploymentsCall(TreeCall, frozen=True, tag="deployments"):
+    """The reply is a `DeploymentsPage` of the callee's own deployments. See `DeploymentLog.latest`."""
+
+    path: bytes
+    since_ms: float
+    limit: int
+    each: int
+
+
+class DeploymentsPage(msgspec.Struct, frozen=True):
+    """Deployments, newest first. ``now_ms``: the clock by which they are dated."""
+
+    deployments: list[Deployment]
+    now_ms: int
+
+
+class MarkCall(TreeCall, frozen=True, tag="mark"):
+    """The callee stores the caller's mark, for the times when that is away. The reply is None."""
+
+    mark: Mark
 
 
 class VersionsCall(TreeCall, frozen=True, tag="versions"):

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import suppress
-from itertools import product
+from itertools import chain, product, starmap
 from pathlib import Path
+from typing import cast
 
+import outcome
 import trio
 from msgspec.structs import replace
 
@@ -15,6 +17,7 @@ from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.base.display_path import display_path
 from l2sync.modtree import (
+    ROOT,
     InvalidPath,
     TreePath,
     ancestors,
@@ -25,11 +28,24 @@ from l2sync.modtree import (
     tree_path,
     unpack_entry,
 )
+from l2sync.schema.history import MAX_TIMESTAMP, Deployment
 from l2sync.schema.requests import KeptVersion
 from l2sync.store.history.kept_content import WantedChunk
 from l2sync.store.index.undo_log import ABSENT, UNKNOWN, existed
 
-from .calls import MAX_PAGE_SIZE, TIMEOUT_S, ChunksCall, PastCall, PastPage, UnindexedCall, VersionsCall, VersionsPage
+from .calls import (
+    MAX_PAGE_SIZE,
+    TIMEOUT_S,
+    ChunksCall,
+    DeploymentsCall,
+    DeploymentsPage,
+    PastCall,
+    PastPage,
+    UndoCall,
+    UnindexedCall,
+    VersionsCall,
+    VersionsPage,
+)
 from .local import LocalHistory
 from .past import PRESENT, Past
 
@@ -38,6 +54,10 @@ _MIN_WINDOW = 128 << 10
 """The bytes of the first request for content. They double while replies take less than `_QUICK_S`, and else halve."""
 _QUICK_S = 0.5
 _MAX_REQUEST = 512 << 10
+_LISTING_TIMEOUT_S = 15.0
+_MAX_TIME_MS = MAX_TIMESTAMP * 1000
+_MALFORMED = "its reply is malformed"
+_OptionalPage = cast("type[PastPage | None]", PastPage | None)
 Sink = Callable[[str, list[tuple[int, bytes]]], Awaitable[None]]
 """Takes chunks that a host has, each with its number."""
 
@@ -54,6 +74,11 @@ class ClusterHistory:
         self._hosts = [ctx.name, *(peer.name for peer in peers)]
         self._failures = dict.fromkeys(absent.keys() - self._hosts, "it is away or paused")
         self._windows = dict.fromkeys(self._hosts, _MIN_WINDOW) | {ctx.name: MAX_PAGE_SIZE}
+
+    @property
+    def failures(self) -> Mapping[str, str]:
+        """The hosts that could not be asked, each with the reason."""
+        return self._failures
 
     def warnings(self) -> list[str]:
         """Sentences on the hosts that could not be asked."""
@@ -96,17 +121,76 @@ class ClusterHistory:
         return next((f"{host} may have newer files in it ({why})" for host, why in asked.failures.items()), "")
 
     async def _past_on(self, host: str, call: PastCall) -> Past:
+        if (whole := await self._pages(host, call, TreePath(call.path))) is None:
+            raise CallFailed(_MALFORMED)
+        return whole.past
+
+    async def _pages(self, host: str, call: PastCall | UndoCall, top: TreePath) -> PastPage | None:
         whole = None
         for _ in range(_MAX_PAGES):
-            page = await self._calls.call(host, call, PastPage, TIMEOUT_S)
-            await trio.to_thread.run_sync(_check, page.past, TreePath(call.path))
-            whole = whole or page.past
-            whole.images |= page.past.images
-            whole.remade |= page.past.remade
+            page = await self._calls.call(host, call, _OptionalPage, TIMEOUT_S)
+            if page is None:
+                return None
+            await trio.to_thread.run_sync(_check, page.past, top)
+            whole = whole or page
+            whole.past.images |= page.past.images
+            whole.past.results |= page.past.results
+            whole.past.remade |= page.past.remade
             if page.rest is None:
                 return whole
-            call = replace(call, at_ms=whole.at_ms, start=page.rest)
+            call = replace(call, start=page.rest)
+            call = replace(call, at_ms=whole.past.at_ms) if isinstance(call, PastCall) else call
         raise CallFailed("its history is too long")
+
+    async def deployments(self, path: TreePath, since: float, limit: int, each: int) -> list[Deployment]:
+        """The last deployments of each host, as it knows them, or else as this one does. Raises CallFailed."""
+        call, told = DeploymentsCall(*self._tree, path, since * 1000, limit, each), dict[str, list[Deployment]]()
+
+        async def ask(host: str) -> None:
+            try:
+                page = await self._calls.call(host, call, DeploymentsPage, _LISTING_TIMEOUT_S)
+                ahead_ms = page.now_ms - time.time_ns() // 1_000_000
+                told[host] = [self._checked(deployment, host, ahead_ms) for deployment in page.deployments]
+            except CallFailed as error:
+                self._failures[host] = str(error)
+
+        async with trio.open_nursery() as nursery:
+            for host in self._hosts[1:]:
+                nursery.start_soon(ask, host)
+            logged = await outcome.acapture(self._local.deployments, call)
+        here = {deployment.id: deployment for deployment in logged.unwrap()}
+        found = [deployment for deployment in here.values() if deployment.author not in told]
+        for deployment in chain.from_iterable(told.values()):
+            same = here.get(deployment.id, deployment)  # `restore --before` goes by this host's times
+            found.append(replace(deployment, first_ms=same.first_ms, last_ms=same.last_ms))
+        return found
+
+    def _checked(self, deployment: Deployment, host: str, ahead_ms: int = 0) -> Deployment:
+        """A peer's deployment, dated by this host's clock. Raises CallFailed."""
+        first_ms, last_ms = deployment.first_ms - ahead_ms, deployment.last_ms - ahead_ms
+        if not (0 <= first_ms < _MAX_TIME_MS and 0 <= last_ms < _MAX_TIME_MS):
+            raise CallFailed(_MALFORMED)
+        return replace(deployment, tree=self._tree[0], author=host, first_ms=first_ms, last_ms=last_ms)
+
+    async def logged(self, wanted: str, is_marked: bool) -> PastPage | None:
+        """A deployment that this host's log has, preferably as its author knows it. Raises CallFailed."""
+        here = await self._local.undo(UndoCall(*self._tree, wanted, is_marked))
+        if here is None or here.deployment is None:
+            return None
+        here.past.host, author = self.own_name, here.deployment.author
+        return await self.authored(wanted, is_marked, [author]) or here
+
+    async def authored(self, wanted: str, is_marked: bool, hosts: Container[str] | None = None) -> PastPage | None:
+        """A deployment of one of these peers (None: of any), from its own log."""
+        for host in (host for host in self._hosts[1:] if hosts is None or host in hosts):
+            try:
+                page = await self._pages(host, UndoCall(*self._tree, wanted, is_marked), ROOT)
+                if page is not None and page.deployment is not None and page.past.results:
+                    page.past.host = host
+                    return replace(page, deployment=self._checked(page.deployment, host))
+            except CallFailed as error:
+                self._failures[host] = str(error)
+        return None
 
     async def versions(self, root: Path, path: TreePath, since: float) -> list[KeptVersion]:
         """The versions on all hosts, each with its one host. Those of this host come first."""
@@ -165,7 +249,7 @@ class ClusterHistory:
             call = ChunksCall(*self._tree, wanted, search, skip, min(length, MAX_PAGE_SIZE))
             parts.append(await self._calls.call(host, call, list[bytes | None], TIMEOUT_S))
             if len(parts[-1]) != len(wanted):
-                raise CallFailed("its reply is malformed")
+                raise CallFailed(_MALFORMED)
         if probe:
             return parts[0]
         window = self._windows[host] * 2 if trio.current_time() - began < _QUICK_S else self._windows[host] // 2
@@ -210,6 +294,11 @@ def _check(past: Past, top: TreePath) -> None:
         return is_wanted and (image in (ABSENT, UNKNOWN) or unpack_entry(expand(image))[0].path == path)
 
     with suppress(ValueError, InvalidPath):
-        if 0 <= past.at_ms < 9e12 and all(is_sound(*one) for one in past.images.items()):
+        images = chain(past.images.items(), past.results.items())
+        if (
+            0 <= past.at_ms < _MAX_TIME_MS
+            and past.results.keys() <= past.images.keys()
+            and all(starmap(is_sound, images))
+        ):
             return
-    raise CallFailed("its reply is malformed")
+    raise CallFailed(_MALFORMED)

@@ -1,82 +1,144 @@
-"""Groups the changes in an undo log into deployments. It does no I/O."""
+"""Finds deployments in a snapshot of an undo log: their summaries, and the past to which an undo returns.
+
+All functions raise sqlite3.Error, and ValueError at a damaged row.
+"""
 
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from itertools import takewhile
 
-from l2sync.modtree import Kind, TreePath, original_path, parent
+from l2sync.modtree import ROOT, Kind, TreePath, covers, directories_above, names_in, parent
 from l2sync.modtree.codec import KIND_AT
 from l2sync.schema.history import Deployment
-from l2sync.store.index.undo_log import After, LogRow, Record, RowKind, existed
+from l2sync.store.index.deployment_marks import Mark
+from l2sync.store.index.undo_log import After, Snapshot, existed
 
-PAUSE_MS = 2000
-"""A longer pause ends a deployment. The time that the changes after it may have taken to arrive is added."""
-_BYTES_PER_MS = 10_000
-_MAX_PAUSE_MS = 60_000
+from .grouping import LOOKBACK_MS, grouped
+from .past import Past, entry_of
+from .work import Work
+
+_WINDOWS_MS = (3_600_000, 30 * 3_600_000)
+"""How far back a search looks at first, and next. Then it reads the whole log."""
 _MAX_PATHS = 5
 
 
-@dataclass(slots=True)
-class _Group:
-    """A deployment, followed backwards. ``reach_ms``: the earliest time of a row that would belong to it."""
+class DeploymentLog:
+    """The deployments in one tree's log. ``user_name``: the name of a local user id."""
 
-    last_ms: int
-    first_ms: int = 0
-    reach_ms: int = 0
-    after: dict[TreePath, int] = field(default_factory=dict)
-    existed: dict[TreePath, bool] = field(default_factory=dict)
-    directories: set[TreePath] = field(default_factory=set)
+    def __init__(self, snapshot: Snapshot, tree: str, user_name: Callable[[int], str]) -> None:
+        self._snapshot, self._tree, self._user_name = snapshot, tree, user_name
+        self._marks = snapshot.marks()
 
-    def add(self, path: TreePath, image: bytes, after: int) -> None:
-        self.after.setdefault(path, after)
-        self.existed[path] = existed(image)
-        if len(image) > KIND_AT and image[KIND_AT] == Kind.DIR:
-            self.directories.add(path)
+    def _windows(self, author: str | None) -> Iterator[tuple[float, Iterator[Work]]]:
+        """Ever earlier times, each with the deployments that began since. The last time is minus infinity."""
+        first_ms, last_ms = self._snapshot.span()
+        for start_ms in (last_ms - length for length in _WINDOWS_MS):
+            if start_ms - LOOKBACK_MS > first_ms:
+                found = grouped(self._snapshot.rows_since(start_ms - LOOKBACK_MS), self._marks, author)
+                yield start_ms, _begun_since(found, start_ms)
+        # Of a lock that began before the log, a part may be missing.
+        yield -float("inf"), _begun_since(grouped(self._snapshot.rows_since(0), self._marks, author), first_ms)
 
-    def summary(self, tree: str, author: str) -> Deployment | None:
-        """None if it has only made temporary files."""
-        counts = dict.fromkeys(("added", "changed", "deleted", "moved"), 0)
-        paths = [path for path, after in self.after.items() if after == After.ALIVE or self.existed[path]]
-        for path in paths:
-            counts[("changed", "deleted", "moved")[self.after[path]] if self.existed[path] else "added"] += 1
-        if not paths:
+    def latest(self, author: str | None, top: TreePath, since_ms: float, limit: int, each: int) -> list[Deployment]:
+        """The last deployments of a host (None: of all) that touch a path and ended since a time, newest first.
+
+        ``each``: the most of one writer.
+        """
+        for start_ms, found in self._windows(author):
+            summaries = filter(None, (self.summary(work, top) for work in found))
+            latest = newest((summary for summary in summaries if summary.last_ms >= since_ms), limit, each)
+            if len(latest) == limit or start_ms + LOOKBACK_MS < since_ms:
+                break
+        return latest
+
+    def find(self, wanted: str, author: str | None, is_marked: bool) -> Work | None:
+        """The deployment with an id. ``is_marked``: it is known to have a mark, which saves a search."""
+        if is_marked and all(mark.id != wanted for mark in self._marks):
             return None
-        moved = min(counts["moved"], counts["added"])
-        counts.update(added=counts["added"] - moved, deleted=counts["deleted"] + counts["moved"] - moved, moved=moved)
-        top = TreePath(posixpath.commonpath(paths))
-        top = parent(top) if top and len(paths) == 1 and top not in self.directories else top
-        return Deployment(tree, author, self.first_ms, self.last_ms, top, counts, tuple(sorted(paths)[:_MAX_PATHS]))
+        found = (work for _, some in self._windows(author) for work in some)
+        return next((work for work in found if work.identify(self._tree) == wanted), None)
+
+    def summary(self, work: Work, top: TreePath = ROOT) -> Deployment | None:
+        """A deployment's changes at and below a path; None if there are none but temporary files."""
+        lasting = {path: change for path, change in work.changes.items() if not change.is_transient}
+        changes = {path: change for path, change in lasting.items() if covers(top, path)} if top else lasting
+        if not changes:
+            return None
+        kinds = Counter(change.after if existed(change.before) else None for change in changes.values())
+        moved = min(kinds[After.MOVED_AWAY], kinds[None])
+        deleted = kinds[After.DELETED] + kinds[After.MOVED_AWAY] - moved
+        counts = {"added": kinds[None] - moved, "changed": kinds[After.ALIVE], "deleted": deleted, "moved": moved}
+        paths = sorted(changes)
+        directory = TreePath(posixpath.commonpath(paths))
+        if directory and len(paths) == 1 and not _is_directory(changes[directory].before):
+            directory = parent(directory)
+        mark = work.mark or Mark("", work.host, "flush", 0, 0, 0, 0)
+        return Deployment(
+            tree=self._tree,
+            author=work.host,
+            first_ms=min(change.first_ms for change in (changes if top else work.changes).values()),
+            last_ms=max(change.last_ms for change in changes.values()),
+            directory=directory,
+            counts=counts,
+            paths=tuple(paths[:_MAX_PATHS]),
+            id=work.identify(self._tree),
+            user=self._user(work),
+            kind="changes" if mark.kind == "flush" else mark.kind,
+            label=mark.label,
+            undoes=mark.undoes,
+            unfinished=mark.last is None,
+            total=sum(counts.values()) + len(lasting) - len(changes),
+        )
+
+    def _user(self, work: Work) -> str:
+        if not work.uid:
+            return "root"
+        image = self._snapshot.image(next(reversed(work.changes)))
+        names = names_in(entry_of(image)) if image else {}
+        if names:  # owners are synced by name, and the id is a hash of it
+            return names.get(("user", work.uid), b"?").decode(errors="replace")
+        return self._user_name(work.uid)
+
+    def past(self, work: Work) -> Past:
+        """The paths of a deployment before and after it, and the directories above them at its start."""
+        changes = {path: change for path, change in work.changes.items() if not change.is_transient}
+        first = min(work.changes.values(), key=lambda change: change.first_row)
+        past = Past(first.first_ms, {path: change.before for path, change in changes.items()})
+        above = directories_above(changes) - changes.keys()
+        for row in takewhile(lambda row: row.number >= first.first_row, self._snapshot.rows()):
+            record = row.record()
+            for path, image, after in zip(record.paths, record.before, record.after, strict=True):
+                if (change := changes.get(path)) is not None:
+                    if row.number > change.last_row:
+                        past.results[path] = image
+                elif path in above and _is_directory(image):
+                    past.images[path] = image
+                if after in (After.DELETED, After.MOVED_AWAY) and path in past.images and _is_directory(image):
+                    past.remade.add(path)
+        past.images |= {path: self._snapshot.image(path) for path in sorted(above - past.images.keys())}
+        past.results |= {path: self._snapshot.image(path) for path in sorted(changes.keys() - past.results.keys())}
+        return past
 
 
-def deployments(rows: Iterable[LogRow], tree: str, top: TreePath, since_ms: float) -> Iterator[Deployment]:
-    """The deployments at and below a path that ended since a time. Rows and results come newest first.
-
-    Raises ValueError at a damaged row.
-    """
-    groups = dict[str, _Group]()
-    for row in rows:
-        for host, group in list(groups.items()):
-            if row.at_ms < group.reach_ms or row.kind == RowKind.BOUNDARY:
-                yield from filter(None, [groups.pop(host).summary(tree, host)])
-        if row.at_ms < since_ms and not groups:
-            return
-        _add(groups, row.record(), row.at_ms, top, may_begin=row.at_ms >= since_ms)
-    yield from filter(None, (group.summary(tree, host) for host, group in groups.items()))
+def _is_directory(image: bytes) -> bool:
+    return len(image) > KIND_AT and image[KIND_AT] == Kind.DIR
 
 
-def _add(groups: dict[str, _Group], record: Record, at_ms: int, top: TreePath, may_begin: bool) -> None:
-    prefix = top + b"/" if top else b""
-    reach_ms = at_ms - min(PAUSE_MS + len(record.paths) + record.size // _BYTES_PER_MS, _MAX_PAUSE_MS)
-    for path, image, after, host in zip(record.paths, record.before, record.after, record.hosts, strict=True):
-        if after == After.SAME_DIRECTORY or not (path.startswith(prefix) or path == top):
-            continue
-        if original_path(path) != path:  # nobody has deployed a conflict copy
-            continue
-        if (group := groups.get(host)) is None:
-            if not may_begin:
-                continue
-            group = groups[host] = _Group(at_ms, reach_ms=reach_ms)
-        group.first_ms, group.reach_ms = at_ms, min(reach_ms, group.reach_ms)
-        group.add(path, image, after)
+def _begun_since(found: Iterable[Work], start_ms: int) -> Iterator[Work]:
+    for work in found:
+        first_ms = work.mark.at_ms if work.mark else min(change.first_ms for change in work.changes.values())
+        if first_ms >= start_ms:
+            yield work
+
+
+def newest(deployments: Iterable[Deployment], limit: int, each: int) -> list[Deployment]:
+    """The last ``limit`` deployments, with at most ``each`` of one writer, newest first."""
+    counts, kept = Counter[tuple[str, str, str]](), list[Deployment]()
+    for deployment in sorted(deployments, key=lambda one: (one.first_ms, one.last_ms), reverse=True):
+        counts[writer := (deployment.tree, deployment.author, deployment.user)] += 1
+        if counts[writer] <= each:
+            kept.append(deployment)
+    return kept[:limit]

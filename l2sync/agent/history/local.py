@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import sqlite3
+import time
 from collections.abc import Callable
-from functools import partial
-from itertools import islice
+from functools import cache, partial
+from itertools import accumulate
 from typing import TypeVar
 
+import msgspec
 import trio
 from msgspec.structs import replace
 
@@ -19,13 +21,27 @@ from l2sync.base.error_text import reason_of
 from l2sync.modtree import InvalidPath, Kind, TreePath, directories_above, tree_path
 from l2sync.modtree.chunk_lengths import MOST_CHUNK
 from l2sync.modtree.codec import KIND_AT
-from l2sync.schema.history import Deployment
+from l2sync.schema.history import MAX_DEPLOYMENTS, Deployment
 from l2sync.schema.wording import date_time
 from l2sync.store import Paused
 from l2sync.store.index.undo_log import UndoLog
+from l2sync.store.owners.accounts import TIMEOUT, Lookups
+from l2sync.store.owners.name_service import AccountId
 
-from .calls import MAX_PAGE_SIZE, ChunksCall, PastCall, PastPage, TreeCall, UnindexedCall, VersionsCall, VersionsPage
-from .deployments import deployments
+from .calls import (
+    MAX_PAGE_SIZE,
+    ChunksCall,
+    DeploymentsCall,
+    DeploymentsPage,
+    PastCall,
+    PastPage,
+    TreeCall,
+    UndoCall,
+    UnindexedCall,
+    VersionsCall,
+    VersionsPage,
+)
+from .deployments import DeploymentLog
 from .past import ALONE, OutOfReach, Past, last_loss, past_of
 
 _T = TypeVar("_T")
@@ -39,7 +55,10 @@ class LocalHistory:
     def __init__(self, driver: Driver, max_rate: Callable[[], int | None]) -> None:
         self._driver, self._max_rate = driver, max_rate
         self._threads, self._pacing = trio.CapacityLimiter(_MAX_THREADS), trio.Lock()
+        self._accounts = Lookups()
         driver.peer_calls.serve(PastCall, self._past_page)
+        driver.peer_calls.serve(UndoCall, self._undo_page)
+        driver.peer_calls.serve(DeploymentsCall, self._own_deployments)
         driver.peer_calls.serve(VersionsCall, self.versions)
         driver.peer_calls.serve(UnindexedCall, self.unindexed)
         driver.peer_calls.serve(ChunksCall, self._paced_chunks)
@@ -58,15 +77,44 @@ class LocalHistory:
         except OutOfReach as error:
             raise CallFailed(f"its history begins at {date_time((error.first_ms + 1000) * 1_000_000)}") from None
 
-    async def deployments(self, tree: str, top: TreePath, since: float, limit: int) -> list[Deployment]:
-        """The last deployments at and below a path, newest first."""
-        log = await self._log_of(self._driver.tree_executors[tree])
+    async def _read_deployments(self, call: TreeCall, read: Callable[[DeploymentLog], _T]) -> _T:
+        log = await self._log_of(self._executor(call))
 
-        def read() -> list[Deployment]:
+        def in_snapshot() -> _T:
             with log.snapshot() as snapshot:
-                return list(islice(deployments(snapshot.rows(), tree, top, since * 1000), limit))
+                return read(DeploymentLog(snapshot, call.tree, cache(self._user_name)))
 
-        return await self._in_thread(read)
+        return await self._in_thread(in_snapshot)
+
+    def _user_name(self, uid: int) -> str:
+        found = self._accounts.ask(AccountId("user", uid), TIMEOUT).found
+        return str(uid) if found is None else found[0].decode(errors="replace")
+
+    async def deployments(self, call: DeploymentsCall, author: str | None = None) -> list[Deployment]:
+        """The last deployments of a host (None: of all), newest first."""
+        limits = min(call.limit, MAX_DEPLOYMENTS), call.each
+        return await self._read_deployments(
+            call, lambda log: log.latest(author, tree_path(call.path), call.since_ms, *limits)
+        )
+
+    async def _own_deployments(self, call: DeploymentsCall) -> DeploymentsPage:
+        found = await self.deployments(call, self._driver.node.ctx.name)
+        sizes = accumulate(len(msgspec.msgpack.encode(deployment)) for deployment in found)
+        return DeploymentsPage(found[: sum(size <= MAX_PAGE_SIZE for size in sizes)], time.time_ns() // 1_000_000)
+
+    async def undo(self, call: UndoCall, author: str | None = None) -> PastPage | None:
+        """The whole result of an `UndoCall`, for a deployment of a host (None: of any)."""
+
+        def read(log: DeploymentLog) -> PastPage | None:
+            work = log.find(call.id, author, call.is_marked)
+            summary = work and log.summary(work)
+            return PastPage(log.past(work), None, summary) if work and summary else None
+
+        return await self._read_deployments(call, read)
+
+    async def _undo_page(self, call: UndoCall) -> PastPage | None:
+        whole = await self.undo(call, self._driver.node.ctx.name)
+        return whole and await self._in_thread(partial(_page, whole, call.start))
 
     async def _log_of(self, executor: TreeExecutor) -> UndoLog:
         try:
@@ -93,19 +141,14 @@ class LocalHistory:
         return await self._in_thread(read)
 
     async def _past_page(self, call: PastCall) -> PastPage:
-        past, images, size = await self.past(call), dict[TreePath, bytes](), 0
+        past = await self.past(call)
         past.unshared = set()
         if self._driver.node.trees[call.tree].sends_only:  # its log lacks all changes of other hosts
             past.presence = min(past.presence, ALONE)
         image = past.images.get(TreePath(call.path), b"")
         if self._executor(call).store.ignore_rules.exclude and (len(image) <= KIND_AT or image[KIND_AT] != Kind.FILE):
             raise CallFailed("it has only a part of the tree")
-        for path in await self._in_thread(lambda: sorted(path for path in past.images if path >= call.start)):
-            size += 2 * len(path) + len(past.images[path])
-            if size > MAX_PAGE_SIZE and images:
-                return PastPage(replace(past, images=images, remade=past.remade & images.keys()), path)
-            images[path] = past.images[path]
-        return PastPage(replace(past, images=images, remade=past.remade & images.keys()))
+        return await self._in_thread(partial(_page, PastPage(past), call.start))
 
     async def versions(self, call: VersionsCall) -> VersionsPage:
         """The reply to a `VersionsCall`."""
@@ -150,6 +193,20 @@ class LocalHistory:
             async with self._pacing:
                 await trio.sleep(sum(map(len, filter(None, found))) / rate)
         return found
+
+
+def _page(whole: PastPage, start: bytes) -> PastPage:
+    """The paths from ``start`` on, as far as they fit a reply."""
+    past, images, size, rest = whole.past, dict[TreePath, bytes](), 0, None
+    for path in sorted(path for path in past.images if path >= start):
+        size += 3 * len(path) + len(past.images[path]) + len(past.results.get(path, b""))
+        if size > MAX_PAGE_SIZE and images:
+            rest = path
+            break
+        images[path] = past.images[path]
+    results = {path: past.results[path] for path in images if path in past.results}
+    part = replace(past, images=images, results=results, remade=past.remade & images.keys())
+    return replace(whole, past=part, rest=rest)
 
 
 def clamped(mtime_ns: int) -> int:

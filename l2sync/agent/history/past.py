@@ -34,6 +34,8 @@ class Past(msgspec.Struct):
     A plan needs those of all directories above them, too.
     ``remade``: the directories that were deleted since. ``presence``: that of ``host`` at the time.
     ``unshared``: the paths that it had changed while it was `ALONE`. ``is_close``: changes came just before the time.
+    ``results``: only for a deployment, what it has left at each of its paths. ``images`` then has those paths as they
+    were before it, and the directories above them.
     """
 
     at_ms: int
@@ -43,6 +45,7 @@ class Past(msgspec.Struct):
     unshared: set[TreePath] = set()
     is_close: bool = False
     host: str = ""
+    results: dict[TreePath, bytes] = {}
 
     def drop_ignored(self, rules: IgnoreRules) -> None:
         """Leave out what is ignored by now, so that a restore doesn't touch it."""

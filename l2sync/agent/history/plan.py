@@ -31,12 +31,14 @@ from l2sync.modtree.opened_directory import admits_others, is_closed, opens
 from l2sync.modtree.repeats import write_order
 from l2sync.schema.history import Action
 from l2sync.store.history.exposure import opened_level
-from l2sync.store.index.undo_log import UNKNOWN, existed
+from l2sync.store.index.undo_log import ABSENT, UNKNOWN, existed
 from l2sync.store.staging.checked_directories import directory_name
 
 from .past import Past, entry_of
+from .selection import Selection
 
 _DIR = Kind.DIR
+NOT_ARRIVED = "this host has not received that change: undo it on the host that made it"
 
 
 class Phase(IntEnum):
@@ -54,7 +56,8 @@ class Phase(IntEnum):
 class Step:
     """The change of one path. ``wanted``: None to delete it. ``old``: its entry now, which may be a tombstone.
 
-    ``source``: the host that has the content. ``error``: why the path stays as it is.
+    ``source``: the host that has the content. ``error``: why the path stays as it is. ``changed_since``: that is
+    because of a change after the deployment that is undone.
     """
 
     path: TreePath
@@ -64,6 +67,7 @@ class Step:
     phase: Phase
     source: str = ""
     error: str = ""
+    changed_since: bool = False
 
     @property
     def is_minor(self) -> bool:
@@ -75,6 +79,10 @@ class Step:
     def content(self) -> Entry | None:
         """The file whose content it needs."""
         return self.wanted if self.action != "attributes" and self.wanted and self.wanted.chunks else None
+
+
+def _is_missing(entry: Entry | None) -> bool:
+    return entry is None or entry.deleted or entry.lingers
 
 
 def _step(path: TreePath, wanted: Entry | None, old: Entry | None) -> Step | None:
@@ -109,15 +117,13 @@ def _targets(entry: Entry | None) -> Iterable[bytes]:
 
 
 class Plan:
-    """The steps that make ``top`` what it was.
+    """The steps that make the selected paths what they were.
 
     ``rows``: the index's entries at the paths of ``past``, and above them. ``absent``: a host that may have made a
-    deleted directory again, unknown to this one. ``only_missing``: all that exists now stays as it is.
+    deleted directory again, unknown to this one.
     """
 
-    def __init__(
-        self, top: TreePath, past: Past, rows: Mapping[TreePath, bytes], absent: str | None, only_missing: bool
-    ) -> None:
+    def __init__(self, selection: Selection, past: Past, rows: Mapping[TreePath, bytes], absent: str | None) -> None:
         self.past, self._absent = past, absent
         self._now = {path: entry_of(packed) for path, packed in rows.items()}
         self._then: dict[TreePath, Entry | None] = {}
@@ -125,23 +131,64 @@ class Plan:
             if image != UNKNOWN:
                 entry = entry_of(image) if existed(image) else None
                 self._then[path] = replace(entry, size=0) if entry is not None and entry.lingers else entry
-        self.steps = {step.path: step for step in sorted(self._steps(top, only_missing), key=_order)}
+        self.steps = {step.path: step for step in sorted(self._steps(selection, rows), key=_order)}
         if all(step.is_minor for step in self.steps.values()):
             self.steps = {}
+        if past.results and not selection.force:
+            self._leave_changed(rows)
         self._check_directories()
 
-    def _steps(self, top: TreePath, only_missing: bool) -> Iterator[Step]:
-        is_wanted = (entry := self._then.get(top)) is not None and not entry.deleted
+    def _steps(self, selection: Selection, rows: Mapping[TreePath, bytes]) -> Iterator[Step]:
+        top, results = selection.top, self.past.results
+        if results:
+            needed = directories_above(filter(self._then.get, results)) if selection.force else set()
+        else:
+            needed = {top, *ancestors(top)} if self._then.get(top) is not None else set()
         for path, image in self.past.images.items():
             old = self._now.get(path)
-            is_missing = old is None or old.deleted or old.lingers
-            if (only_missing or not covers(top, path)) and not (is_wanted and is_missing):
+            if not (path in results if results else covers(top, path)):
+                is_selected = path in needed and _is_missing(old)
+            else:
+                is_selected = not selection.only_missing or (top in needed and _is_missing(old))
+            if not is_selected or selection.excludes(path):
                 continue
-            if image == UNKNOWN:
+            if results.get(path, image) != image == rows.get(path, ABSENT):
+                yield Step(path, None, old, "replace", Phase.FILES, error=NOT_ARRIVED)
+            elif image == UNKNOWN:
                 error = "it changes too often for its state at that time to be known: see l2sync versions"
                 yield Step(path, None, old, "replace", Phase.FILES, error=error)
             elif (step := _step(path, self._then[path], old)) is not None and (path != ROOT or step.wanted):
                 yield step
+
+    def _leave_changed(self, rows: Mapping[TreePath, bytes]) -> None:
+        """Give up the steps whose paths are not as the deployment has left them. A change that was undone is none."""
+        for path, step in self.steps.items():
+            result = self.past.results[path]
+            if step.error or step.is_minor or result == rows.get(path, ABSENT):
+                continue
+            left = entry_of(result) if result != UNKNOWN and existed(result) else None
+            if step.old is None or _is_missing(step.old):
+                is_same, what = result != UNKNOWN and _is_missing(left), "deleted"
+            else:
+                is_same, what = left is not None and only_time(left, step.old), "changed"
+            if not is_same:
+                who = f" on {step.old.host}" if step.old is not None else ""
+                step.error, step.changed_since = f"it was {what}{who} after that deployment", True
+
+    def keep_occupied(self, living: Iterable[TreePath]) -> list[TreePath]:
+        """Keep the directories in which any of these paths has no step. Returns those that were to be deleted."""
+        occupied = directories_above(path for path in living if path not in self.steps)
+        steps = [step for step in self.removals() if step.path in occupied]
+        for step in steps:
+            if step.wanted is None:
+                del self.steps[step.path]
+        self.fail({step.path: "it is a directory now, and has files that are to stay" for step in steps})
+        return sorted(step.path for step in steps if step.wanted is None)
+
+    def removals(self) -> list[Step]:
+        """The steps that delete a directory, or replace it by something else."""
+        steps = (step for step in self.steps.values() if step.phase is Phase.DELETIONS)
+        return [step for step in steps if step.old is not None and step.old.kind is _DIR]
 
     def pending(self) -> list[Step]:
         """The steps without an error, in order."""
@@ -197,6 +244,14 @@ class Plan:
         for step in self.pending():
             if step.phase is Phase.OPENINGS and covers(top, step.path):
                 step.error = f"it is not opened to more users, since {reason}: check, and chmod or chown it yourself"
+
+    def keep_closed_around(self, files: Iterable[TreePath]) -> None:
+        """Give up the openings above newer files that stay."""
+        first = {directory: path for path in sorted(files, reverse=True) for directory in ancestors(path)}
+        for step in self.pending():
+            if step.phase is Phase.OPENINGS and step.path in first:
+                step.error = f"more users would get to {display_path(first[step.path])}, which was written since"
+                step.changed_since = bool(self.past.results)
 
     def _check_directories(self) -> None:
         if self._absent is not None:

@@ -26,7 +26,8 @@ def _shown(step: Step) -> RestoreStep:
     kind = Kind.FILE if entry is None or entry.deleted else entry.kind
     size = entry.size if entry is not None and entry.kind is Kind.FILE else 0
     detail = ", ".join(_differences(step.old, step.wanted)) if step.wanted and step.old and not step.old.deleted else ""
-    return RestoreStep(step.path, step.action, kind.name.lower(), size, step.source, step.error, detail)
+    outcome = step.source, step.error, detail, step.changed_since
+    return RestoreStep(step.path, step.action, kind.name.lower(), size, *outcome)
 
 
 def _differences(old: Entry, new: Entry) -> Iterator[str]:

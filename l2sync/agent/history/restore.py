@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
@@ -107,13 +107,17 @@ class Restore:
             steps = list(same)
             yield from (steps[at : at + size] for at in range(0, len(steps), size))
 
-    async def apply(self) -> None:
-        """Carry out the steps. Raises Interrupted before anything has changed; later errors are those of steps."""
+    async def apply(self, on_staged: Callable[[list[int]], Awaitable[None]]) -> None:
+        """Carry out the steps. Raises Interrupted before anything has changed; later errors are those of steps.
+
+        ``on_staged`` gets the replica ids of the writes before the first is committed.
+        """
         session = self._driver.node.cluster.session
         portions = [_Portion((session, next(self._numbers)), steps) for steps in self._divided()]
         try:
             await self._stage_all(portions)
             await trio.to_thread.run_sync(self._plan.fail, {})
+            await on_staged([portion.entries[0].dot[0] for portion in portions])
             for at, portion in enumerate(portions):
                 later = (step for one in portions[at + 1 :] for step in one.steps)
                 if portion.steps[0].phase is Phase.OPENINGS:

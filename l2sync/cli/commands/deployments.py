@@ -1,9 +1,9 @@
-"""Shows deployments, for `l2sync log`."""
+"""Shows deployments, for `l2sync log` and `l2sync undo`."""
 
 from __future__ import annotations
 
 import contextlib
-from bisect import bisect_left
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
 from pathlib import Path
@@ -18,10 +18,10 @@ from l2sync.schema.requests import ChangeRecord
 from l2sync.schema.shown_history import shown_deployment
 from l2sync.schema.wording import date_time
 
-from .restore_before import restore_command
-
 _MAX_WRITE_MS = 2000
 """How much earlier a change may be logged than the index has it."""
+_MAX_AT_ONCE = 16
+"""So many of a host's last deployments may be the one of a change."""
 
 
 def list_deployments(query: DeploymentsQuery, last: int | None, as_json: bool, socket: Path | None) -> None:
@@ -29,14 +29,28 @@ def list_deployments(query: DeploymentsQuery, last: int | None, as_json: bool, s
     if last is not None or query.since:
         query = msgspec.structs.replace(query, limit=MAX_DEPLOYMENTS if last is None else min(last, MAX_DEPLOYMENTS))
     with agent(socket) as client:
-        found = client.ask(query, list[Deployment])
-    for one in found:
+        reply = client.request(query)
+        found = client.decode(reply, list[Deployment])
+    undone = _undone(found)
+    width = max((len(_writer(deployment)) for deployment in found), default=0)
+    for deployment in found:
         if as_json:
-            say_json(msgspec.json.encode(shown_deployment(one)))
+            say_json(msgspec.json.encode(shown_deployment(deployment)))
         else:
-            say(_heading(one))
+            say(heading(deployment, width, undone.get((deployment.tree, deployment.id), "")))
+    for line in reply.text.splitlines():
+        say(f"l2sync: {line}", err=True)
     if not as_json and last != 0:
-        say(f"to undo the last: {_undo(found[-1])}" if found else "no deployments are known", err=True)
+        say("to revert one: l2sync undo ID" if found else "no deployments are known", err=True)
+
+
+def _undone(found: Sequence[Deployment]) -> dict[tuple[str, str], str]:
+    """By tree and id: the undo that has reverted a deployment, unless that was undone in turn."""
+    undone = dict[tuple[str, str], str]()
+    for deployment in reversed(found):
+        if deployment.undoes and (deployment.tree, deployment.id) not in undone:
+            undone.setdefault((deployment.tree, deployment.undoes), deployment.id)
+    return undone
 
 
 def grouped_lines(
@@ -54,27 +68,41 @@ def grouped_lines(
 
     def deployment_of(change: ChangeRecord) -> Deployment | None:
         some = known.get((change.tree, change.author), [])
-        at = bisect_left(some, change.at_ms, key=lambda one: one.last_ms)
-        is_in = at < len(some) and some[at].first_ms - _MAX_WRITE_MS <= change.at_ms
-        return some[at] if is_in and sum(some[at].counts.values()) > 1 else None
+        begun = bisect_right(some, change.at_ms + _MAX_WRITE_MS, key=lambda one: one.first_ms)
+        fitting = [one for one in some[max(0, begun - _MAX_AT_ONCE) : begun] if _may_have(one, change)]
+        best = min(fitting, key=lambda one: (-len(_top(one)), one.last_ms), default=None)
+        return best if best is not None and sum(best.counts.values()) > 1 else None
 
     for deployment, run in groupby(changes, deployment_of):
         if deployment is None:
             yield from lines(run)
         else:
-            yield f"{_heading(deployment)}; to undo: {_undo(deployment)}"
+            yield heading(deployment)
             yield from (f"  {line}" for line in lines(run))
 
 
-def _heading(one: Deployment) -> str:
-    counts = ", ".join(f"{number:,} {what}" for what, number in one.counts.items() if number)
-    when = f"{date_time(one.first_ms * 1_000_000)}.{one.first_ms % 1000:03}"
-    return f"{when}  {one.author}  {one.tree}:{name_of(_top(one)) or '/'}  {counts}"
+def _may_have(deployment: Deployment, change: ChangeRecord) -> bool:
+    top = _top(deployment)
+    return change.at_ms <= deployment.last_ms and (top in (b"", change.path) or change.path.startswith(top + b"/"))
 
 
-def _top(one: Deployment) -> bytes:
-    return one.paths[0] if len(one.paths) == 1 else one.directory
+def heading(deployment: Deployment, width: int = 0, undone_by: str = "") -> str:
+    """A deployment in one line. ``width``: that of the column of writers."""
+    counts = ", ".join(f"{number:,} {what}" for what, number in deployment.counts.items() if number)
+    if deployment.total > sum(deployment.counts.values()):
+        counts += f" (of {deployment.total:,} changes in all)"
+    when = f"{date_time(deployment.first_ms * 1_000_000)}.{deployment.first_ms % 1000:03}"
+    where = f"{deployment.tree}:{name_of(_top(deployment)) or '/'}"
+    label = deployment.label if deployment.kind == "restore" or not deployment.label else f'"{deployment.label}"'
+    kind = {"undo": f"undo of {deployment.undoes}", "restore": "restore"}.get(deployment.kind, "")
+    state = "(unfinished)" if deployment.unfinished else undone_by and f"(undone by {undone_by})"
+    notes = " ".join(filter(None, (kind, label, state)))
+    return "  ".join(filter(None, (deployment.id, when, _writer(deployment).ljust(width), where, counts, notes)))
 
 
-def _undo(one: Deployment) -> str:
-    return restore_command(one.tree, _top(one), one.first_ms / 1000, one.node)
+def _writer(deployment: Deployment) -> str:
+    return f"{deployment.user}@{deployment.author}".removeprefix("@")
+
+
+def _top(deployment: Deployment) -> bytes:
+    return deployment.paths[0] if len(deployment.paths) == 1 else deployment.directory

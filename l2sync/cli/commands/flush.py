@@ -45,7 +45,7 @@ def flush(tree: str | None, timeout: float, everybody: bool, socket: Path | None
         l2sync lock /srv/www -- sh -c 'deploy && l2sync flush'
     """
     with agent(socket) as client:
-        reply = _ask(client, FlushQuery(tree, timeout, everybody))
+        reply = _ask(client, FlushQuery(tree, timeout, everybody, ends_deployment=True))
     say(reply.text or "all online nodes have all changes")
 
 

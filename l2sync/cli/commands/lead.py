@@ -81,6 +81,7 @@ def run_leased(
     wait_s: float | None,
     wait_for_daemons: bool = False,
     on_start: Callable[[], None] | None = None,
+    label: str = "",
 ) -> int:
     """Run a command under a lock of the quorum; returns its exit status.
 
@@ -91,7 +92,7 @@ def run_leased(
         lease = acquire(client, query, wait_s)
         try:
             if query.paths:
-                _lock_out(client, lease, LockQuery(query.paths, wait_s))
+                _lock_out(client, lease, LockQuery(query.paths, wait_s, label))
             if on_start is not None:
                 on_start()
             status = Group(lease, wait_for_daemons).run(command)

@@ -12,12 +12,13 @@ import click
 from click.core import ParameterSource
 
 from l2sync.cli.base.connection import agent, ask_patiently, named, socket_option
-from l2sync.cli.base.output import say
+from l2sync.cli.base.output import printable, say
 from l2sync.cli.base.parameters import Duration, Span
 from l2sync.cli.base.process_group import Group
 from l2sync.cli.base.wrapped_command import Wrapper, check_program, wrapped
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError
+from l2sync.schema.history import MAX_LABEL
 from l2sync.schema.quorum import LeaseQuery
 from l2sync.schema.requests import LockQuery, StatusQuery, UnlockQuery
 from l2sync.schema.status import Status
@@ -39,6 +40,7 @@ def _action(ctx: click.Context, option: click.Parameter, word: str) -> int | Non
 
 @click.command(cls=Wrapper)
 @click.argument("paths", nargs=-1, metavar="PATH...", type=click.Path())
+@click.option("-m", "--message", "label", default="", metavar="TEXT", help="A label for this deployment in the log.")
 @click.option("--wait", type=Duration(), metavar="TIME", help="Give up after this time (default: never).")
 @click.option(
     "--on-loss",
@@ -62,6 +64,7 @@ def _action(ctx: click.Context, option: click.Parameter, word: str) -> int | Non
 def lock(
     ctx: click.Context,
     paths: Sequence[str],
+    label: str,
     wait: float | None,
     on_loss: int | None,
     quorum: bool,
@@ -74,6 +77,8 @@ def lock(
 
     A lock of a directory covers everything below it. Changes that other nodes make there wait until the lock ends.
     Changes made on this node are sent as usual. The lock ends with the last process that COMMAND has started.
+
+    All that COMMAND changes in the trees of these paths is one deployment, which `l2sync undo` reverts.
 
     The exit status is that of COMMAND; 3 if the lock was not granted in time, 2 if no agent answers.
 
@@ -108,6 +113,12 @@ def lock(
     command = wrapped(ctx)
     if not paths and not names:
         raise click.UsageError("no path to lock")
+    if label and not paths:
+        raise click.UsageError(
+            "-m labels what is changed under the lock of a PATH: name the directory that COMMAND changes"
+        )
+    if len(label := printable(" ".join(label.split()))) > MAX_LABEL:
+        label = f"{label[: MAX_LABEL - 3]}..."
     if names and not quorum:
         raise click.UsageError("--name needs --quorum")
     if _given(ctx, "ttl") and not quorum:
@@ -119,17 +130,19 @@ def lock(
     if quorum:
         query = LeaseQuery(ttl, tuple(names), (), tuple(map(named, paths)), purpose(command))
         if once_per is not None:
-            ctx.exit(_run_once(command, socket, query, wait, once_per))
-        ctx.exit(run_leased(command, socket, query, wait))
+            ctx.exit(_run_once(command, socket, query, wait, once_per, label))
+        ctx.exit(run_leased(command, socket, query, wait, label=label))
     with agent(socket) as client:
-        ask_patiently(client, LockQuery(tuple(map(named, paths)), wait), _holders)
+        ask_patiently(client, LockQuery(tuple(map(named, paths)), wait, label), _holders)
         status, lost = _run(command, client, on_loss)
         if not lost:
             _unlock(client)
     ctx.exit(status)
 
 
-def _run_once(command: Sequence[str], socket: Path | None, query: LeaseQuery, wait: float | None, period_s: int) -> int:
+def _run_once(
+    command: Sequence[str], socket: Path | None, query: LeaseQuery, wait: float | None, period_s: int, label: str
+) -> int:
     """Run the command under the lock, unless the current period has had its run. Returns the exit status."""
     # Imported only here, for a faster start.
     from l2sync.cli.base.once_per import PeriodClaim
@@ -147,7 +160,7 @@ def _run_once(command: Sequence[str], socket: Path | None, query: LeaseQuery, wa
                 say(f"l2sync: {name} is not due: {last.host} has started it at {moment(last.at)}", err=True)
             return 0
     try:
-        return run_leased(command, socket, query, wait, on_start=claim.commit)
+        return run_leased(command, socket, query, wait, on_start=claim.commit, label=label)
     finally:
         claim.roll_back(client)
 

@@ -32,7 +32,7 @@ _LAST = 10
 @click.option("-n", "--lines", "last", type=click.IntRange(0, 10**9), metavar="N", help="Only the last N changes.")
 @click.option("-f", "--follow", is_flag=True, help="Keep showing new changes, until Ctrl-C.")
 @click.option("--since", type=Since(), metavar="TIME", help="Only changes since 03:00 or 2026-12-25, or within 1h30m.")
-@click.option("-d", "--deployments", is_flag=True, help="One line for each deployment, with how to undo it.")
+@click.option("-d", "--deployments", is_flag=True, help="One line for each deployment, with its ID for `l2sync undo`.")
 @click.option("--json", "as_json", is_flag=True, help="Print a line of JSON for each change or deployment.")
 @socket_option
 def log(
@@ -51,8 +51,8 @@ def log(
     Each line has the time, the kind of change, the node, and the path. Files that moved with their directory share one
     line, except with --json. It shows the last 10,000 changes that match, of about 50,000 that the log holds.
 
-    A deployment is what one node changed in one tree without a pause of some seconds. On a terminal, each has a
-    heading. --deployments lists only those, by default the last 100.
+    A deployment is one user's piece of work on one host (see `l2sync undo`). On a terminal, each has a heading with its
+    ID. --deployments lists only those, by default the last 100.
     \f
     The kinds are added, changed, deleted and moved. The agent keeps the last 8 MB or more in `changes.jsonl` in the
     state directory. Users who can write to a tree can push older changes out. Files that existed before a tree's first

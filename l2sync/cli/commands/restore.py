@@ -1,4 +1,4 @@
-"""`l2sync restore`: undo a deployment or a deletion, or restore a kept version."""
+"""`l2sync restore`: restore deleted files, a kept version, or a point in time."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code
 from l2sync.cli.base.output import name_of, on_terminal, printable, say
 from l2sync.cli.base.parameters import Since
+from l2sync.schema.history import MAX_TIMESTAMP, RestoreBeforeQuery
 from l2sync.schema.requests import Restored, RestoreQuery
 
-from .restore_before import restore_before
+from .restore_plans import preview_and_apply
 from .versions import shown_path
 
 
@@ -22,6 +23,7 @@ from .versions import shown_path
 @click.option("--version", metavar="ID", help="The version to restore, from `l2sync versions` (default: the newest).")
 @click.option("--before", type=Since(), metavar="TIME", help="Undo all changes since 03:00, 2026-12-25, or 10m ago.")
 @click.option("--log-of", metavar="NODE", default="", help="With --before: the host whose log shows that time.")
+@click.option("--exclude", multiple=True, metavar="PATTERN", help="Leave these paths, such as uploads/ (repeatable).")
 @click.option("-y", "--yes", is_flag=True, help="With --before: don't ask.")
 @click.option("-n", "--dry-run", is_flag=True, help="With --before: only show what would be done.")
 @click.option("--json", "as_json", is_flag=True, help="With --before: print JSON.")
@@ -31,16 +33,18 @@ def restore(
     version: str | None,
     before: float | None,
     log_of: str,
+    exclude: tuple[str, ...],
     yes: bool,
     dry_run: bool,
     as_json: bool,
     socket: Path | None,
 ) -> None:
-    """Undo a deployment or a deletion, or restore a kept version, on all hosts.
+    """Restore deleted files, a kept version, or a point in time, on all hosts.
 
     With --before, PATH or TREE becomes what it was at that time: contents, attributes, links, and exactly its names.
-    The versions are fetched from the hosts that keep them. The command shows what it would do, asks, and prints the
-    line that undoes it. `l2sync log --deployments` shows the times. A change counts from when it was synced.
+    That also deletes the uploads that came since, unless --exclude spares them. To revert one deployment and nothing
+    else, use `l2sync undo`. The command shows what it would do, asks, and prints the line that undoes it. A change
+    counts from when it was synced.
 
     PATH is a path in a tree, or TREE:PATH. Without --before, a file gets the newest version that any
     host keeps. A deleted directory comes back with what its deletion took. In any other directory, the deleted
@@ -64,16 +68,20 @@ def restore(
     In a receive-only tree, PATH limits the undo to that path and what is below it. What was written here moves to
     `.l2sync/aside/`. Another node with the tree must be online.
     """
+    exclude = tuple(map(printable, exclude))
     if before is not None and version is not None:
         raise click.UsageError("--before and --version both choose what to restore: give one of them")
     if before is not None:
-        restore_before(what, before, log_of, yes, dry_run, as_json, socket)
+        if not what:
+            raise click.UsageError("PATH is empty: name a directory, a file or a tree")
+        query = RestoreBeforeQuery(named(what), min(before, MAX_TIMESTAMP), dry_run, log_of=log_of, exclude=exclude)
+        preview_and_apply(query, yes, as_json, socket)
         return
     if dry_run or as_json or log_of:
         raise click.UsageError("--dry-run, --json and --log-of need --before TIME: see l2sync log --deployments")
     was_directory = os.path.isdir(what)
     with agent(socket) as client:
-        reply = client.request(RestoreQuery(named(what), version))
+        reply = client.request(RestoreQuery(named(what), version, exclude))
         if reply.text:
             say(reply.text)
             return

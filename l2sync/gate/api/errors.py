@@ -10,6 +10,7 @@ from l2sync.client.errors import AgentError, RequestFailed
 _STATUSES = {
     "bad_request": 409,  # its form is right, or it would not have come so far
     "unknown_tree": 404,
+    "unknown_deployment": 404,
     "unknown_host": 404,
     "outside": 404,
     "failed": 409,

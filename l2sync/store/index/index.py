@@ -375,9 +375,9 @@ class Index(Database):
             if not silent and looks_new(before, entry):
                 changed.append(entry.path)
                 after = After.MOVED_AWAY if entry.moved else After(entry.deleted)
-                undo.add(entry.path, ABSENT if row is None else row.packed, after, entry.host)
+                undo.add(entry, packed, ABSENT if row is None else row.packed, after)
             elif not silent and row is not None and entry.kind is Kind.DIR:
-                undo.add(entry.path, row.packed, After.SAME_DIRECTORY, entry.host)
+                undo.add(entry, packed, row.packed, After.SAME_DIRECTORY)
             change.rows.append((number, entry.path, int(entry.kind), compact(packed), sig))
         if signed.entries.has_packed:
             files, unused = compared.packed(), count(self._next_id)

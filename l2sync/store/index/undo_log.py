@@ -18,12 +18,13 @@ from typing import NamedTuple
 import msgspec
 import zstandard
 
-from l2sync.modtree import Kind, TreePath
+from l2sync.modtree import Entry, Kind, TreePath
 from l2sync.modtree.codec import KIND_AT, is_moved_away
 from l2sync.modtree.packed_merge import Comparison
 
 from .database import Database
 from .database_format import read_only
+from .deployment_marks import MARK_TABLE, Mark, read_marks, write_mark
 from .outbox import Outbox
 
 MAX_SIZE = 64 << 20
@@ -34,6 +35,8 @@ ABSENT = b""
 """The before-image of a path without an entry."""
 UNKNOWN = b"?"
 """The before-image of a file whose earlier images were thinned out."""
+HEAD_SIZE = 56
+"""The fields of a packed entry up to its dot."""
 _ROW_SIZE = 32
 _PAGE = 1024
 _BUSY = 16
@@ -50,7 +53,7 @@ class RowKind(IntEnum):
 
     CHANGES = 0
     BOUNDARY = 1
-    """The start of the log, or the start or end of a restore."""
+    """The start of the log, or of a restore."""
     STOPPED = 2
     """The agent stops, or the tree is paused."""
     STARTED = 3
@@ -73,7 +76,8 @@ class After(IntEnum):
 class Record(msgspec.Struct, array_like=True):
     """The changes of one transaction, in columns. ``before``: entries as the index stores them. ``after``: `After`.
 
-    ``size``: the bytes of the new files.
+    ``size``: the bytes of the new files. ``heads``: the first `HEAD_SIZE` bytes of each new entry. ``targets``: those
+    of the new links. They tell who has made a change. The rows of 0.3.0 lack both.
     """
 
     paths: list[TreePath] = []
@@ -81,12 +85,17 @@ class Record(msgspec.Struct, array_like=True):
     after: bytearray = bytearray()
     hosts: list[str] = []
     size: int = 0
+    heads: bytearray = bytearray()
+    targets: dict[TreePath, bytes] = {}
 
-    def add(self, path: TreePath, before: bytes, after: After, host: str) -> None:
-        self.paths.append(path)
+    def add(self, entry: Entry, packed: bytes, before: bytes, after: After) -> None:
+        self.paths.append(entry.path)
         self.before.append(before)
         self.after.append(after)
-        self.hosts.append(host)
+        self.hosts.append(entry.host)
+        self.heads += packed[:HEAD_SIZE]
+        if entry.target:
+            self.targets[entry.path] = entry.target
 
     def add_packed(self, files: Comparison) -> None:
         self.paths += files.entries.paths
@@ -94,11 +103,14 @@ class Record(msgspec.Struct, array_like=True):
         pairs, deleted = zip(files.entries.as_bytes(), files.entries.deleted, strict=True), int(After.DELETED)
         self.after += bytes([is_deleted and deleted + is_moved_away(item) for item, is_deleted in pairs])
         self.hosts += files.entries.hosts()
+        self.heads += b"".join([item[:HEAD_SIZE] for item in files.entries.as_bytes()])
 
     def select(self, mask: list[bool]) -> Record:
         """The changes for which ``mask`` is true."""
         paths, before = list(compress(self.paths, mask)), list(compress(self.before, mask))
-        return Record(paths, before, bytearray(compress(self.after, mask)), list(compress(self.hosts, mask)), self.size)
+        after, hosts = bytearray(compress(self.after, mask)), list(compress(self.hosts, mask))
+        heads = (self.heads[at * HEAD_SIZE : (at + 1) * HEAD_SIZE] for at in compress(range(len(mask)), mask))
+        return Record(paths, before, after, hosts, self.size, bytearray().join(heads), self.targets)
 
 
 class LogRow(NamedTuple):
@@ -140,6 +152,22 @@ class Snapshot:
         query = "SELECT number, at_ms, kind, record FROM undo_log ORDER BY number DESC"
         return map(LogRow._make, self._connection.execute(query))
 
+    def rows_since(self, at_ms: int) -> Iterator[LogRow]:
+        """The rows with changes after the last row before a time, oldest first."""
+        start = "SELECT number FROM undo_log WHERE at_ms<? ORDER BY number DESC LIMIT 1"
+        query = f"SELECT number, at_ms, kind, record FROM undo_log WHERE number>coalesce(({start}), 0) AND kind=0"
+        return map(LogRow._make, self._connection.execute(f"{query} ORDER BY number", (at_ms,)))
+
+    def span(self) -> tuple[int, int]:
+        """The times of the first row, and of the last with changes (ms)."""
+        first = self._connection.execute("SELECT at_ms FROM undo_log ORDER BY number LIMIT 1").fetchone()
+        last = self._connection.execute("SELECT at_ms FROM undo_log WHERE kind=0 ORDER BY number DESC").fetchone()
+        return first[0], (last or first)[0]
+
+    def marks(self) -> list[Mark]:
+        """All marks, oldest first."""
+        return read_marks(self._connection.execute)
+
     def image(self, path: TreePath) -> bytes:
         """The entry that a path has, in the form of a before-image."""
         row = self._connection.execute("SELECT packed FROM entry WHERE path=?", (path,)).fetchone()
@@ -169,6 +197,7 @@ class UndoLog:
             return
         execute = self._database.execute
         execute(_TABLE)
+        execute(MARK_TABLE)
         last = execute("SELECT outbox FROM undo_log ORDER BY number DESC LIMIT 1").fetchone()
         if last is None or last[0] != self._outbox.last:
             execute("DELETE FROM undo_log")
@@ -198,6 +227,11 @@ class UndoLog:
             self._insert(now := _now_ms(), self._outbox.last, kind)
         self.committed()
         return now
+
+    def put_mark(self, mark: Mark) -> None:
+        """Store a deployment's mark, in place of its earlier form. It is durable with the next transaction."""
+        self.prepare_reading()
+        write_mark(self._database, mark)
 
     @property
     def is_filling(self) -> bool:

@@ -1,11 +1,11 @@
-"""The undo log of a real index, and the states and deployments that are read from it."""
+"""The undo log of a real index, and the states that are read from it."""
 
 import itertools
 import time
 
 import pytest
 
-from l2sync.agent.history.deployments import deployments
+from l2sync.agent.history.deployments import DeploymentLog
 from l2sync.agent.history.past import ALONE, PRESENT, STOPPED, OutOfReach, entry_of, last_loss, past_of
 from l2sync.modtree import Kind, Observation, to_entry
 from l2sync.store.index.index import Index
@@ -100,7 +100,8 @@ def test_a_log_with_a_hole_does_not_answer(history, event):
 def test_the_first_copy_of_a_tree_is_no_deployment(history):
     history.index.set_meta("together", "")
     copied = history.put(b"f")
-    assert list(deployments(history.rows(), "www", b"", 0)) == []
+    with history.index.undo_log.snapshot() as snapshot:
+        assert DeploymentLog(snapshot, "www", str).latest(None, b"", 0, 10, 10) == []
     with pytest.raises(OutOfReach):
         history.at(copied)
 
@@ -128,20 +129,3 @@ def test_a_deletion_in_several_scans_is_one(history):
     began = history.put(b"d/a", kind=Kind.TOMBSTONE, pause=1000)
     history.put(b"d/b", b"d", kind=Kind.TOMBSTONE, pause=100)
     assert last_loss(history.rows(), b"d") == began
-
-
-def test_pauses_hosts_and_restores_divide_deployments(history):
-    first = history.put(b"d/a", b"d/.temporary")
-    other = history.put(b"upload", pause=500, host="web2")
-    history.put(b"d/.temporary", kind=Kind.TOMBSTONE, pause=500)
-    history.put(b"d/e/b", pause=1500)
-    second = history.put(b"d/a")
-    history.index.undo_log.mark(RowKind.BOUNDARY)
-    restore = history.put(b"d/a", pause=1)
-    found = deployments(history.rows(), "www", b"", 0)
-    assert sorted((one.first_ms, one.directory, one.counts["added"], one.counts["changed"]) for one in found) == [
-        (first, b"d", 2, 0),
-        (other, b"", 1, 0),
-        (second, b"d", 0, 1),
-        (restore, b"d", 0, 1),
-    ]

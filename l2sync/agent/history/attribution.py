@@ -1,0 +1,107 @@
+"""Tells root's changes of other users' files from those users' own. It does no I/O.
+
+The kernel reports no writer, so a change counts as its owner's. But root often deploys under another owner, as by
+`rsync -a` or `chown -R`, while a web server writes uploads under the same (decision 148).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from l2sync.modtree import Kind, TreePath, ancestors, covers, link_targets, parent
+from l2sync.store.index.undo_log import After, existed
+
+from .work import Change, Head, Work, head_of
+
+_MAX_SCAN_DELAY_S = 5
+"""A file whose modification time precedes a deployment by more than this was copied with its time."""
+_WRITABLE = 0o022
+"""These bits also show the mask of an ACL."""
+
+
+def needs_root(change: Change, directory: Head | None) -> bool:
+    """Whether the owner can't have made a change: a chown, or a new or deleted name in a directory closed to him."""
+    if change.after == After.ALIVE and (was := head_of(change.before)) is not None:
+        return was.uid != change.head.uid
+    return directory is not None and directory.uid != change.head.uid and not directory.mode & _WRITABLE
+
+
+def is_log_line(path: TreePath, change: Change) -> bool:
+    """Whether a log file has grown. Logs are often root's, too."""
+    if not path.endswith((b".log", b"_log")) or change.head.kind != Kind.FILE:
+        return False
+    return (was := head_of(change.before)) is not None and was.size < change.head.size
+
+
+def is_copy(change: Change, start_ms: int) -> bool:
+    """Whether a file is older than the deployment that began at this time, as no upload and no log line is."""
+    return change.head.kind == Kind.FILE and change.head.mtime_s < start_ms // 1000 - _MAX_SCAN_DELAY_S
+
+
+def _is_addition(change: Change) -> bool:
+    return change.head.kind != Kind.LINK and not existed(change.before)
+
+
+def claim_subtrees(root: Work, other: Work) -> None:
+    """Take the deletions in a directory that root has deleted, and a new directory to which he has pointed a link."""
+    linked, deleted = set[bytes](), set[bytes]()
+    for path, change in root.changes.items():
+        if change.target:
+            made = ((top, other.changes.get(TreePath(top))) for top in link_targets(path, change.target))
+            linked.update(top for top, new in made if new is not None and not existed(new.before))
+        elif change.after != After.ALIVE and (was := head_of(change.before)) is not None and was.kind == Kind.DIR:
+            deleted.add(path)
+
+    def is_roots(path: TreePath) -> bool:
+        tops = linked if other.changes[path].after == After.ALIVE else deleted
+        return not tops.isdisjoint((path, *ancestors(path)))
+
+    if linked or deleted:
+        root.take(other, list(filter(is_roots, other.changes)))
+
+
+def claim_all_but_uploads(root: Work, other: Work, paths: Iterable[TreePath], start_ms: int) -> None:
+    """Take these changes of a user in whose name root works, except for uploads.
+
+    An upload is a new file or directory, just written, in a directory in which the deployment changes nothing else.
+    """
+    paths = sorted(paths)
+    changes = [(path, other.changes[path]) for path in paths]
+    root.take(other, [path for path, change in changes if not _is_addition(change) or is_copy(change, start_ms)])
+    touched = set(map(parent, root.changes)) | {path for path, change in root.changes.items() if _is_addition(change)}
+    for path in paths:
+        if path in other.changes and (parent(path) in touched or path in touched):
+            root.take(other, [path])
+            touched.add(path)
+
+
+def works_as(root: Work) -> set[int]:
+    """The other users whose files root is known to have changed."""
+    return {change.head.uid for change in root.changes.values()} - {0}
+
+
+def claim_under_lock(command: Work, others: list[Work]) -> None:
+    """Take from other users' changes under a lock those that its command has made."""
+    assert command.mark is not None
+    mark, start_ms = command.mark, command.mark.at_ms
+    locked = {
+        work.uid: [path for path in work.changes if any(covers(top, path) for top in mark.paths)] for work in others
+    }
+    copiers = {work.uid for work in others if any(is_copy(work.changes[path], start_ms) for path in locked[work.uid])}
+    if not command.changes and not copiers:  # it has run as another user, who then counts as the writer
+
+        def weight(work: Work) -> tuple[bool, int]:
+            is_owner = work.uid in mark.owners and bool(locked[work.uid])
+            return is_owner, sum(not _is_addition(work.changes[path]) for path in locked[work.uid])
+
+        if others and any(weight(writer := max(others, key=weight))):
+            command.uid = writer.uid
+            command.take(writer, list(writer.changes))
+        return
+    for work in others:
+        claim_subtrees(command, work)
+        paths = [path for path in locked[work.uid] if path in work.changes]
+        has_links = any(work.changes[path].target for path in paths)
+        if has_links or work.uid in {*copiers, *mark.owners, *works_as(command)}:
+            claim_all_but_uploads(command, work, paths, start_ms)
+            claim_subtrees(command, work)
