@@ -68,6 +68,7 @@ OPERATIONS |= {
     "ignore",
     "ignore_file",
     "undo",
+    "revert",
     OUTAGE,
     BUSY_LOGS,
 }
@@ -205,7 +206,10 @@ def make_ignoring(seed: int) -> Scenario:
 
 
 def make_undo(seed: int) -> Scenario:
-    """A scenario with point-in-time restores, each to a moment between two earlier operations."""
+    """A scenario with point-in-time restores, each to a moment between two earlier operations.
+
+    Half of them also undo a deployment: some changes under a lock.
+    """
     scenario, rng = _over_ethernet(seed), Random(f"undo {seed}")
     operations = list(scenario.operations)
     for _ in range(rng.randint(1, 3)):
@@ -213,6 +217,15 @@ def make_undo(seed: int) -> Scenario:
         ago = after_ms + sum(op.after_ms for op in operations[rng.randrange(at) + 1 : at]) + 1
         host, path = rng.randrange(scenario.hosts), rng.choice(("", "", "", *DIRECTORIES))
         operations.insert(at, Operation("undo", host, path, ms=ago, after_ms=after_ms))
+    if rng.random() < 0.5:
+        host, chooser = rng.randrange(scenario.hosts), _Chooser(rng, scenario.hosts)
+        changes = [op for _ in range(rng.randint(1, 4)) for op in chooser.change(host)]
+        changes = [replace(op, after_ms=rng.choice((200, 200, 300, 2500))) for op in changes]
+        lock = Operation("lock", host, ms=sum(op.after_ms for op in changes) + 300, after_ms=1000)
+        at = rng.randint(0, len(operations))
+        later = rng.choice((at, rng.randint(at, len(operations))))
+        revert = Operation("revert", rng.randrange(scenario.hosts), n=rng.random() < 0.3, after_ms=1500)
+        operations[at:later] = [lock, *changes, *operations[at:later], replace(revert, n=int(revert.n))]
     return replace(scenario, released=(), operations=tuple(operations))
 
 
@@ -507,16 +520,16 @@ class _Chooser:
                 wait = replace(twin, ms=min(twin.ms, 300), after_ms=twin.after_ms + rng.choice((0, 100, 100)))
                 return [op, *fault * (rng.random() < 0.7), wait]
             case "status" | "flush":
-                return [*self._change(host), op]
+                return [*self.change(host), op]
             case "rollback" | "rollback_tree":
-                changes = [one for _ in range(rng.randint(1, 3)) for one in self._change(host)]
+                changes = [one for _ in range(rng.randint(1, 3)) for one in self.change(host)]
                 lost = [replace(one, after_ms=one.after_ms + 60) for one in changes]
-                return [replace(op, do="snapshot", n=0, ms=0), *lost, *self._fault(do, host), *self._change(host)]
+                return [replace(op, do="snapshot", n=0, ms=0), *lost, *self._fault(do, host), *self.change(host)]
             case _ if do in FAULTS:
-                return [*self._change(rng.choice((host, host, other))), *self._fault(do, host)]
+                return [*self.change(rng.choice((host, host, other))), *self._fault(do, host)]
         return [op]
 
-    def _change(self, host: int) -> list[Operation]:
+    def change(self, host: int) -> list[Operation]:
         return self._episode(self._rng.choice([kind for kind in self._kinds if kind in CHANGES] + ["write"] * 3), host)
 
     def _fault(self, do: str, host: int) -> list[Operation]:

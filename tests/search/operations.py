@@ -15,7 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.schema import requests
-from l2sync.schema.history import RestoreBeforeQuery
+from l2sync.schema.history import Deployment, DeploymentsQuery, RestoreBeforeQuery, RestorePlan, UndoQuery
 from l2sync.schema.requests import Reply
 
 from . import busy_tree, disk, kernel
@@ -27,6 +27,7 @@ from .permissions import USERS
 from .record import Knowledge
 from .releases import Release
 from .scenario import Operation
+from .undo_judge import Locked
 from .users import User
 from .world import Snapshot, World
 
@@ -93,7 +94,8 @@ class Commands:
     @contextmanager
     def _changing(self) -> Iterator[None]:
         self._host.commands += 1
-        yield
+        with self._world.undone.running():
+            yield
         self._host.commands -= 1
 
     async def status(self, op: Operation) -> None:
@@ -123,7 +125,27 @@ class Commands:
 
     async def undo(self, op: Operation) -> None:
         """Restore a path to what it was ``ms`` ago."""
-        await self._ask(RestoreBeforeQuery(self._host.named(op.path), time.time() - op.ms / 1000))
+        host, world, began = self._host, self._world, self._world.now
+        with world.undone.running() as is_alone:
+            reply = await self._ask(RestoreBeforeQuery(host.named(op.path), time.time() - op.ms / 1000))
+            if reply is not None and reply.ok and is_alone():
+                plan = msgspec.json.decode(reply.data, type=RestorePlan)
+                world.undone.restored(host, op.path, began - op.ms * kernel.MS, began, plan)
+
+    async def revert(self, op: Operation) -> None:
+        """`l2sync undo` of the last deployment under a lock. ``n``: with `--force`."""
+        host, world = self._host, self._world
+        if (reply := await self._ask(DeploymentsQuery())) is None or not reply.ok:
+            return
+        listed = msgspec.json.decode(reply.data, type=list[Deployment])
+        if not (locks := [found for found in listed if found.kind == "lock"]):
+            return
+        lock, began = world.undone.locks[int(locks[-1].label)], world.now
+        with world.undone.running() as is_alone:
+            reply = await self._ask(UndoQuery(locks[-1].id, force=bool(op.n)))
+            if reply is not None and reply.ok and is_alone() and 0 < lock.released < began:
+                (plan,) = msgspec.json.decode(reply.data, type=list[RestorePlan])
+                world.undone.reverted(host, lock, bool(op.n), began, plan)
 
     async def resolve(self, op: Operation) -> None:
         """Resolve all conflicts. ``n`` chooses `--keep`."""
@@ -192,16 +214,20 @@ class Commands:
             return
         with world.trouble(host, "lock"):
             async with host.connect() as client:
-                if not (await client.ask(requests.LockQuery((host.named(op.path),), 15))).ok:
+                world.undone.locks.append(times := Locked(host, world.now))
+                label = str(len(world.undone.locks) - 1)
+                if not (await client.ask(requests.LockQuery((host.named(op.path),), 15, label))).ok:
                     return
+                times.granted = world.now
                 host.note(f"has the lock of {op.path}")
                 grant = world.locks.granted(host, op.path)
                 if op.n:
                     await _act(host, Operation("write", path=op.path, n=op.n))
                 await trio.sleep(op.ms / 1000)
-                grant.released = True
+                grant.released, times.given_up = True, world.now
                 host.note(f"releases the lock of {op.path}")
                 await client.ask(requests.UnlockQuery())
+                times.released = world.now
             if grant is not None:
                 grant.lost_at = world.now
 

@@ -31,6 +31,7 @@ from .record import Act, Knowledge, Record, changes, same_content
 from .scenario import Outcome, Scenario
 from .simulated_io import Switch
 from .simulated_names import SimulatedNames
+from .undo_judge import Undone
 
 _RECOVERY = 30 * SECOND
 """For how long the end of a trouble may cause work or delays."""
@@ -133,13 +134,14 @@ class World:
         self._disclosure = rights_judges.Disclosure(self)
         self.restores = judges.Restores(self)
         self.cost = judges.Cost(self)
+        self.undone = Undone(self)
         others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome, judges.Together
         self.judges = [*(judge(self) for judge in others), self.true_words, self._wire, self.cost]
         of_rights = rights_judges.Given, rights_judges.Access, rights_judges.Prompt, rights_judges.Merge
         self.judges += [*(judge(self) for judge in of_rights), self._disclosure]
         self.space, self.mounts = resource_judges.Space(self), resource_judges.Mounts(self)
         self.cards = resource_judges.Cards(self)
-        self.judges += [resource_judges.Retention(self), resource_judges.Copies(self), self.mounts]
+        self.judges += [resource_judges.Retention(self), resource_judges.Copies(self), self.mounts, self.undone]
 
     @property
     def now(self) -> int:
@@ -207,6 +209,7 @@ class World:
         if moved and not self._is_watched(host, acts, before):
             self.unwatched.update(act for act in acts if act.moved)
         self._note_inodes(host, before)
+        self.undone.note(host)
         self._note_0_2_0(host, (act.path for act in acts))
         for act in acts:
             host.note(f"    act {act.number}: {act.path or '.'} = {act.after or 'nothing'}")
