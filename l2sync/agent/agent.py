@@ -36,7 +36,7 @@ from .host.coalesced_timers import CoalescedTimers
 from .host.control_group import control_group_id
 from .host.entropy import fresh
 from .host.instance_lock import only_agent, require_state
-from .host.key_file import read_keys
+from .host.key_file import KeyFile, read_key_file
 from .host.key_steps import load_steps
 from .host.local_socket import UNKNOWN_GROUP, open_to_group
 from .host.machine_identity import claim_state
@@ -85,13 +85,13 @@ def run_agent(file: Path) -> None:
     if (fault := receive_buffer_fault()) is not None:
         structlog.get_logger().warning("small_receive_buffer", reason=fault.reason, remedy=fault.remedy)
     tame_allocator()
-    agent = Agent(file, config, keys)
+    agent = Agent(file, config, keys.keys, keys.new)
     tame_collector()
     with state_lock, _one_error(), observed(warn_of_unlisted):
         trio.run(agent.run, restrict_keyboard_interrupt_to_checkpoints=True)
 
 
-def _prepare(file: Path) -> tuple[Config, dict[int, bytes], ExitStack]:
+def _prepare(file: Path) -> tuple[Config, KeyFile, ExitStack]:
     """Read configuration and keys, and lock the state directory. Raises ConfigError, NotYet."""
     require_mount(file)
     config = load_config(file)
@@ -130,9 +130,9 @@ def _warn_of_ambiguities(config: Config) -> None:
         structlog.get_logger().warning("setting_ambiguous", reason=str(fault))
 
 
-def _checked_keys(config: Config) -> dict[int, bytes]:
+def _checked_keys(config: Config) -> KeyFile:
     """Read the key file. Raises ConfigError if it can't be used, or a tree has this host's identity."""
-    keys = read_keys(Path(config.cluster.key_file))
+    keys = read_key_file(Path(config.cluster.key_file))
     if faults := [fault for fault in identity_faults(config) if fault.fatal]:
         raise ConfigError(faults)
     return keys
@@ -145,10 +145,10 @@ class Agent:
     that a running node can't change.
     """
 
-    def __init__(self, file: Path, config: Config, keys: dict[int, bytes]) -> None:
+    def __init__(self, file: Path, config: Config, keys: dict[int, bytes], new_key: int | None = None) -> None:
         self.file = file
         self.config = config
-        self.keys = keys
+        self.keys, self.new_key = keys, new_key
         self.notifier = Notifier()
         group = UNKNOWN_GROUP if config.node.control_group else None
         self.control = ControlServer(Path(config.node.control_socket), group, self._reload)
@@ -295,6 +295,7 @@ class Agent:
                     apply_config(running, config, self.config)
                 if keys is not self.keys:
                     running.key_rotation.renew(self.keys)
+                running.key_rotation.switch_to(self.new_key)
                 self._log.info("started", node=config.node.name, session=f"{session:016x}", interface=link.interface)
                 self.control.open(running.control_service)
                 self.notifier.ready()
@@ -416,14 +417,14 @@ class Agent:
         self.notifier.reloading()
         try:
             config = load_config(self.file)
-            keys = _checked_keys(config)
+            keys, new_key = _checked_keys(config)
         except ConfigError as error:
             faults = [str(fault) for fault in error.faults]
         else:
             faults = [f"{config.cluster.key_file}: {why}" for why in self._objections(keys)]
             faults += port_objections(self.config, config)
             if not faults:
-                self._take_up(config, keys)
+                self._take_up(config, keys, new_key)
         for fault in faults:
             self._log.error("not_reloaded", fault=fault)
         # Without a service that answers, `_serve` reports readiness later.
@@ -440,8 +441,8 @@ class Agent:
             return []
         return self._running.key_rotation.objections(keys)
 
-    def _take_up(self, config: Config, keys: dict[int, bytes]) -> None:
-        old = self.config
+    def _take_up(self, config: Config, keys: dict[int, bytes], new_key: int | None) -> None:
+        old, self.new_key = self.config, new_key
         fixed = {key: getattr(old.node, key) for key in RESTART_KEYS}
         self._reloads.restart_keys = tuple(f"node.{key}" for key in fixed if getattr(config.node, key) != fixed[key])
         set_up_logs(config.log.format, config.log.level)
@@ -461,6 +462,7 @@ class Agent:
             apply_config(self._running, old, self.config)
             if renewed:
                 self._running.key_rotation.renew(keys)
+            self._running.key_rotation.switch_to(new_key)
 
 
 async def _until_cancelled(stopping: trio.Event) -> None:

@@ -116,12 +116,12 @@ def test_a_step_taken_too_early_is_refused_and_harms_nobody(cluster: Make) -> No
     made.start()
     made.settle()
     assert run(["keygen", "--add", str(files[0])]) == run(["keygen", "--use", "2", str(files[0])]) == 0
-    assert wait(lambda: "web1 knows no key 2" in poll(made.agents[0], "reload", "--timeout", "0").stderr)
+    assert wait(lambda: "web1 has not loaded key 2" in poll(made.agents[0], "reload", "--timeout", "0").stderr)
     made.flush()
     # With time to wait, it succeeds when the other host has caught up
     command = made.agents[0].command("reload", "--timeout", "2m")
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as early:
-        assert early.stderr is not None and "waiting: " in early.stderr.readline()
+        assert early.stderr is not None and "waiting for web1 to reload" in early.stderr.readline()
         shutil.copy(files[0], files[1])
         assert run(["keygen", "--use", "1", str(files[1])]) == poll(made.agents[1], "reload").returncode == 0
     assert early.returncode == 0 and keys(made.agents[0]) == [2, 1]

@@ -1,4 +1,4 @@
-"""The steps of a key rotation that settings of the quorum have ordered. The key file stays as it is."""
+"""The steps of a key rotation that the agent has taken by itself. The key file stays as it is."""
 
 from __future__ import annotations
 
@@ -25,6 +25,8 @@ class KeySteps(msgspec.Struct, frozen=True):
     use: str = ""
     """Empty: the first key of the file encrypts."""
     dropped: tuple[str, ...] = ()
+    by_file: bool = False
+    """Whether ``use`` follows the key file's mark of a new key, and so ends with it. If not, it follows a setting."""
 
     def apply(self, keys: Mapping[int, bytes]) -> dict[int, bytes]:
         """The keys that count, by id, the one that encrypts first.

@@ -1,4 +1,4 @@
-"""This node's keys: those of the key file, after the steps that settings of the quorum order for all hosts."""
+"""This node's keys: those of the key file, after the steps that the file's mark or settings of the quorum order."""
 
 from __future__ import annotations
 
@@ -43,6 +43,7 @@ class KeyRotation:
         self._coalesced_timers = coalesced_timers
         self._use: str | None = None
         self._drop: str | None = None
+        self._new: int | None = None
         self._ordered = False
         """Whether settings have been heard. Before that, the steps stay as they were saved."""
         self._news = trio.Event()
@@ -60,6 +61,11 @@ class KeyRotation:
         """Take the keys of a new key file, without a new session."""
         self._in_file = in_file
         self._apply()
+        self._news.set()
+
+    def switch_to(self, new: int | None) -> None:
+        """Use the key with this id, which the file marks as new, once all hosts have it. It overrides `order`."""
+        self._new = new
         self._news.set()
 
     def order(self, use: str | None, drop: str | None) -> None:
@@ -111,11 +117,17 @@ class KeyRotation:
 
     def _due(self) -> KeySteps:
         """The steps after the next one, or the same ones if nothing is due."""
-        if not self._ordered:
+        if self._new in self._steps.apply(self._in_file):
+            use, by_file = check_of(self._in_file[self._new]), True
+        elif self._ordered or self._steps.by_file:
+            use, by_file = (
+                next((check for check in map(check_of, self._in_file.values()) if check == self._use), ""),
+                False,
+            )
+        else:
             return self._steps
-        use = next((check for check in map(check_of, self._in_file.values()) if check == self._use), "")
-        if use != self._steps.use:
-            return replace(self._steps, use=use)
+        if (use, by_file) != (self._steps.use, self._steps.by_file):
+            return replace(self._steps, use=use, by_file=by_file)
         checks = list(map(check_of, self._steps.apply(self._in_file).values()))
         if self._drop not in checks or self._drop == checks[0]:
             return self._steps
@@ -128,7 +140,14 @@ class KeyRotation:
         reasons = self._against(steps.apply(self._in_file))
         if steps.dropped != self._steps.dropped:
             reasons += [f"{name} is away, and may still use the old key" for name in self._away()]
+        elif steps.by_file and not self._is_used(steps.use):
+            reasons += [f"{name} is away, and may lack the new key" for name in self._away()]
         return reasons
+
+    def _is_used(self, check: str) -> bool:
+        """Whether the key file or an online host already encrypts with a key. Waiting then protects nobody."""
+        used = [peer.keys[0].check.hex() for peer in self._node.ctx.online() if peer.keys]
+        return check in (check_of(next(iter(self._in_file.values()))), *used)
 
     def _against(self, keys: Mapping[int, bytes]) -> list[str]:
         return objections(self._node.ctx.online(), keys, next(iter(keys)))

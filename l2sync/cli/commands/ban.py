@@ -26,4 +26,4 @@ def ban(node: str, socket: Path | None) -> None:
     """
     with agent(socket) as client:
         client.request(BanQuery(node, True))
-    say(f"{node} is banned; if it may be hostile, replace the cluster key too (see l2sync keygen --help)")
+    say(f"{node} is banned; if it may be hostile, replace the cluster key too (see l2sync key --help)")

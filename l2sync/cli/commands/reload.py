@@ -16,8 +16,13 @@ from l2sync.schema.requests import ReloadQuery
 
 from .key_rotation import POLL_S, keys_by_host, timeout_option
 
-_EARLY_STEP = re.compile("has not announced its keys|knows no key|still seals with key")
-"""The objections of `node.peers.key_rotation` that end when a peer catches up. No release gives them a code."""
+_EARLY_STEP = re.compile(
+    r"(\S+) (?:has not announced its keys|has not loaded key|still uses key|knows no key|still seals with key)"
+)
+"""The objections of `node.peers.key_rotation` that end when a peer catches up. No release gives them a code.
+
+The last two are the words of 0.3.0, whose agent may still run after an upgrade.
+"""
 
 
 @click.command()
@@ -26,8 +31,8 @@ _EARLY_STEP = re.compile("has not announced its keys|knows no key|still seals wi
 def reload(timeout: float, socket: Path | None) -> None:
     """Make the agent reload its configuration and its key file.
 
-    If one of them has a fault, the command names it, and the agent keeps its settings. It also refuses keys that would
-    cut off a node that is online. `state_dir`, `control_socket` and `control_group` change only with a restart: the
+    If one of them has an error, the command names it, and the agent keeps its settings. It also refuses keys that would
+    cut off a host that is online. `state_dir`, `control_socket` and `control_group` change only with a restart: the
     command applies all else, names them, and fails. `l2sync status` shows what was not applied.
 
     The gate reads [gate] and [overlay] again at SIGHUP. `systemctl reload l2sync` reloads both.
@@ -41,7 +46,8 @@ def reload(timeout: float, socket: Path | None) -> None:
         except RequestFailed as error:
             if not timeout or not _EARLY_STEP.search(str(error)):
                 raise
-            say(f"l2sync: waiting: {str(error).splitlines()[0]}", err=True)
+            hosts = ", ".join(dict.fromkeys(_EARLY_STEP.findall(str(error))))
+            say(f"l2sync: waiting for {hosts} to reload the key file", err=True)
             _retry(client, time.monotonic() + timeout)
     say("the configuration and the keys are reloaded")
 

@@ -56,7 +56,7 @@ def setting(ctx: click.Context, group: str | None, config: Path) -> None:
     All agents obey the settings below `l2sync/`. `l2sync/max_rate` is the highest rate at which any node sends data,
     such as 200Mbit. `l2sync/ban/NODE` excludes that node until the setting is deleted; its value is the reason, and a
     quorum member must be removed from the quorum first. `l2sync/key/use` and `l2sync/key/drop` are steps 2 and 3 of a
-    key rotation: see `l2sync keygen`.
+    key rotation: see `l2sync keygen`. `l2sync key` rotates without them.
     """
     ctx.obj = None if group is None else GroupClient(group, config)
 

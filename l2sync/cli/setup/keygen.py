@@ -27,8 +27,9 @@ def keygen(file: Path, add: bool, key_id: int | None, use: int | None, drop: int
 
     Make one key for the whole cluster, and copy the file to all hosts. Only its owner may read it.
 
-    To replace the key of a running cluster, take three steps: --add, --use, --drop. After each step, copy the file to
-    all hosts and run `l2sync reload` there. A reload that comes too early waits for the other hosts.
+    To replace the key of a running cluster, use `l2sync key`. With hosts of 0.3.0 or older, take three steps instead:
+    --add, --use, --drop. After each step, copy the file to all hosts and run `l2sync reload` there. A reload that comes
+    too early waits for the other hosts.
     \f
     After step 1 all nodes can read frames under the new key, and after step 2 the old key still works. `l2sync status`
     shows which node has which keys. The agent refuses a reload that would cut off an online node; a restart does not
@@ -81,6 +82,6 @@ def _make_key(file: Path) -> None:
             read_keys(file)
         except ConfigError as error:
             raise Failure([f"{file} exists already, and is not overwritten", *error.lines]) from None
-        say_unchanged(f"{file} has a key; to replace it, see l2sync keygen --help")
+        say_unchanged(f"{file} has a key; to replace it, see l2sync key --help")
     else:
         say(f"{file}: new key; copy the file to all hosts of the cluster (scp -p)")

@@ -22,11 +22,10 @@ def objections(peers: Iterable[Peer], keys: Mapping[int, bytes], active: int) ->
             continue
         theirs = {known.key_id: known.check for known in peer.keys}
         seals = peer.keys[0]
-        if theirs.get(active) != checks[active]:
-            other = "another key with the id" if active in theirs else "no key"
-            found.append(f"{peer.name} knows {other} {active}: add this key there first, behind the one in use")
+        if active not in theirs:
+            found.append(f"{peer.name} has not loaded key {active} yet: add it there, and run l2sync reload")
+        elif theirs[active] != checks[active]:
+            found.append(f"{peer.name} has another key with the id {active}: all hosts need the same key file")
         if checks.get(seals.key_id) != seals.check:
-            found.append(
-                f"{peer.name} still seals with key {seals.key_id}: it must use the new key before this one is removed"
-            )
+            found.append(f"{peer.name} still uses key {seals.key_id}: first make it use the new key")
     return found

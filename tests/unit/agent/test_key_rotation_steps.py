@@ -106,7 +106,7 @@ async def test_a_standing_order_leaves_a_later_key_with_the_same_id_alone(
 
 async def test_a_step_waits_until_it_cuts_off_nobody(tmp_path: Path, autojump_clock: object) -> None:
     host = Host(tmp_path, IN_FILE, peer(k1=OLD))
-    for name, told in (("2", "web2 knows no key 2"), ("3", "this host has no key 3; its keys: 1, 2")):
+    for name, told in (("2", "web2 has not loaded key 2"), ("3", "this host has no key 3; its keys: 1, 2")):
         with pytest.raises(ValueError, match=told):
             host.rotation.choose(name, drop=False)
     async with trio.open_nursery() as nursery:
@@ -137,6 +137,35 @@ def test_a_new_key_with_the_id_of_a_dropped_one_counts() -> None:
     assert steps.apply({1: OTHER, 2: NEW}) == {1: OTHER, 2: NEW}
     # And a host whose file has dropped keys only is alone with them, but runs
     assert steps.apply({1: OLD}) == {1: OLD}
+
+
+async def test_a_marked_key_is_used_when_all_hosts_have_it(tmp_path: Path, autojump_clock: object) -> None:
+    host = Host(tmp_path, IN_FILE, peer(k1=OLD))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(host.rotation.run)
+        host.rotation.order(check_of(OLD), None)  # left from an earlier rotation by the quorum
+        host.rotation.switch_to(2)
+        for host.online, host.away in (([peer(k1=OLD)], []), ([peer(k1=OLD, k2=NEW)], ["web3"])):
+            await trio.sleep(30)
+            await trio.to_thread.run_sync(time.sleep, 0.1)  # real time, for the thread that writes steps
+            assert host.keys() == [1, 2]
+        host.away = []
+        await until(lambda: host.keys() == [2, 1])
+        nursery.cancel_scope.cancel()
+    assert Host(tmp_path, IN_FILE, peer(k2=NEW)).keys() == [2, 1], "others may drop the old key during a restart"
+
+
+async def test_the_switch_to_a_marked_key_ends_with_the_mark(tmp_path: Path, autojump_clock: object) -> None:
+    host = Host(tmp_path, IN_FILE, peer(k2=NEW, k1=OLD))
+    host.away = ["web3"]
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(host.rotation.run)
+        host.rotation.switch_to(2)
+        await until(lambda: host.keys() == [2, 1])
+        host.rotation.switch_to(None)
+        await until(lambda: host.keys() == [1, 2])
+        assert load_steps(tmp_path) == KeySteps()
+        nursery.cancel_scope.cancel()
 
 
 def test_damaged_steps_are_not_passed_over(tmp_path: Path) -> None:

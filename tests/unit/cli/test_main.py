@@ -171,6 +171,7 @@ def test_the_help_command_prints_what_the_option_does(l2sync: Run, words: str) -
         ("history", "did you mean log?"),
         ("histroy", "did you mean log?"),
         ("Hosts", "did you mean status?"),
+        ("rotate", "did you mean key?"),
         ("sync", "did you mean flush?"),
         ("ui", "l2sync service enable gate"),
         ("start", "systemctl start l2sync"),

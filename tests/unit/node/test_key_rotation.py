@@ -34,9 +34,9 @@ def test_each_step_in_its_order_is_fine(theirs: list[tuple[int, bytes]], ours: d
 @pytest.mark.parametrize(
     ("theirs", "ours", "said"),
     [
-        ([(1, OLD)], {2: NEW, 1: OLD}, "knows no key 2"),
+        ([(1, OLD)], {2: NEW, 1: OLD}, "has not loaded key 2"),
         ([(1, OLD), (2, OTHER)], {2: NEW, 1: OLD}, "another key with the id 2"),
-        ([(1, OLD), (2, NEW)], {2: NEW}, "still seals with key 1"),
+        ([(1, OLD), (2, NEW)], {2: NEW}, "still uses key 1"),
         ([], {1: OLD}, "has not announced"),
     ],
 )
