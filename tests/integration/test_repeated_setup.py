@@ -143,7 +143,7 @@ def test_a_line_is_corrected_until_the_host_has_met_another(cluster: Make) -> No
     for is_running in (True, False):
         for option in ("--cluster b", "--node b", "--interface lo", f"--tree www={wrong}", f"--tree b={first.tree}"):
             done = on_host(first, f"{init} {option}")
-            assert done.returncode == 1 and "has synced by it" in done.stderr, option
+            assert done.returncode == 1 and "has synced with it" in done.stderr, option
         if is_running:
             first.end()
     assert first.config.read_bytes() == before

@@ -352,8 +352,8 @@ _REMEDIES = {
     "cluster.ethertype": "remove it, or set a number from 0x0600 to 0xFFFF",
     "cluster.destination": "choose broadcast or multicast",
     "cluster.max_rate": 'give bits per second, 1Mbit at least, such as max_rate = "200Mbit" (kbit, Mbit or Gbit)',
-    "cluster.expect": 'give a list of nodes\' names, such as expect = ["web1", "web2"]',
-    "cluster.min_nodes": "give a number of nodes, this one included, such as min_nodes = 3",
+    "cluster.expect": 'give a list of host names, such as expect = ["web1", "web2"]',
+    "cluster.min_nodes": "give a number of hosts, this one included, such as min_nodes = 3",
     "cluster.segment": 'remove it if the cluster has one segment, or name the host\'s own, such as segment = "rack1"',
     "cluster.remote_wait_s": "give a number of seconds from 0 to 60, such as remote_wait_s = 1",
     "cluster.transport": 'write transport = "ethernet", "udp" or ["ethernet", "udp"]',
@@ -434,13 +434,18 @@ def hook_name(table: object) -> str:
     return "".join(c if c.isprintable() else " " for c in name)[:MOST_HOOK_NAME]
 
 
+def _is_only_udp(transport: object) -> bool:
+    """Whether a raw value of ``transport``, in any case, names UDP alone."""
+    return [str(word).lower() for word in (transport if isinstance(transport, list) else [transport])] == ["udp"]
+
+
 class _Reader(TableReader):
     """Converts a TOML document to a `Config`."""
 
     def read(self, document: dict[str, Any]) -> Config:
         self.refuse_unknown("", document, [*_TABLES, "queue", *_GATE, _HOOK])
         table = document.get("cluster")
-        if isinstance(table, dict) and table.get("transport") in ("udp", ["udp"]):
+        if isinstance(table, dict) and _is_only_udp(table.get("transport")):
             table = {"interface": [], **table}
         cluster = self.section(ClusterSection, "cluster", table)
         node = self.section(NodeSection, "node", document.get("node", {}))
@@ -473,9 +478,7 @@ class _Reader(TableReader):
             if (feed := self.section(FeedSection, where, one)) is not None:
                 self.check(feed, where, lambda feed: _feed_faults(feed, trees))
                 if (feed.queue, feed.tree) in [(other.queue, other.tree) for other in found]:
-                    self.fault(
-                        f"{where}.queue", "another feed has the same queue and tree", "write one with all of `on`"
-                    )
+                    self.fault(f"{where}.queue", "another feed has the same queue and tree", "merge their `on` lists")
                 found.append(feed)
         return tuple(found)
 
@@ -504,7 +507,7 @@ class _Reader(TableReader):
         from l2sync.modtree.exclude_rules import MAX_BYTES  # see `pattern_faults`
 
         if len(partial) > MAX_PARTIAL_TREES:
-            reason = f"more than {MAX_PARTIAL_TREES} trees have it"
+            reason = f"more than {MAX_PARTIAL_TREES} trees have exclude"
             self.fault(f"{partial[-1][0]}.exclude", reason, "sync a directory that contains several of them")
         if sum(len(one.encode()) + 1 for _, tree in partial for one in tree.exclude) > MAX_BYTES:
             reason = f"the patterns of all trees have more than {MAX_BYTES:,} bytes"
@@ -545,7 +548,7 @@ def _transport_faults(cluster: ClusterSection) -> Iterator[tuple[str, str]]:
     if len(set(cluster.transports)) < len(cluster.transports):
         yield "transport", "a transport is named twice"
     if cluster.peers and not cluster.uses_udp:
-        yield "peers", "they are reached over UDP only"
+        yield "peers", "peers need UDP, which transport does not name"
     if len(cluster.peers) > MAX_PEERS:
         yield "peers", f"there are more than {MAX_PEERS}"
     for peer in cluster.peers:
@@ -606,13 +609,13 @@ def _feed_faults(feed: FeedSection, trees: list[str]) -> Iterator[tuple[str, str
     try:
         msgspec.convert(feed.queue, QueueId)
     except msgspec.ValidationError:
-        yield "queue", f"{feed.queue!r} is no queue"
+        yield "queue", f"{feed.queue!r} is not a valid queue name"
     if isinstance(feed.queue, str) and re.fullmatch(r"[+-]?[0-9]+", feed.queue):  # the quorum would refuse it
         yield "queue", f'"{feed.queue}" is a number in quotes'
     if feed.tree and feed.tree not in trees:
         yield "tree", f'there is no tree "{feed.tree}"'
     if not feed.on:
-        yield "on", "there is no event"
+        yield "on", "the list of events is empty"
 
 
 def pattern_faults(patterns: tuple[str, ...]) -> Iterator[str]:

@@ -155,13 +155,15 @@ def _change(
     changed = old != value or type(old) is not type(value)  # 1 is not true
     if changed:
         if key.startswith("tree.") and key.endswith(".name"):
-            raise Failure("another name makes it another tree: use l2sync tree remove and l2sync tree add", Code.USAGE)
+            raise Failure("a tree can't be renamed: use l2sync tree remove and l2sync tree add", Code.USAGE)
         text = with_value(change.text, key, value, change.file)
         new = change.check(text)
         _require_moved(change, key, old, new)
         notes = [] if dry_run else change.commit(text)
         was = "" if old is None or added else f" (was {literal(old)})"
         say([f"{'would ' * dry_run}{change_text(key, value)} in {change.file}{was}", *notes])
+        if _loses_history(new, key, old):
+            say("This empties the tree's history on this host (l2sync log --deployments). Other hosts keep theirs.")
         if key in _AGREED:
             say("All hosts must have the same value: repeat this command on the others.")
     else:
@@ -176,6 +178,12 @@ def _change(
             report |= compare_hosts(change.agent, tree, name, added)
         advise_on_patterns(tree, name, old if isinstance(old, list) else [])
     return report
+
+
+def _loses_history(new: Config, key: str, old: object) -> bool:
+    """Whether a key is the ``exclude`` of a synced tree, and has changed. The agent then begins its undo log anew."""
+    trees = (tree for tree in new.trees if key == f"tree.{tree.name}.exclude")
+    return any(has_index(new, tree) and list(tree.exclude) != (old or []) for tree in trees)
 
 
 def _require_moved(change: Transaction, key: str, old: object, new: Config) -> None:

@@ -77,7 +77,7 @@ def correct(config: Config, plan: HostPlan) -> Correction:
     if is_settled and (refused := [key for key in edits if key.rpartition(".")[2] not in allowed]):
         raise Failure(
             [
-                f"{config.file} exists already, and this host {'has synced by it' if has_synced else 'has a quorum'}",
+                f"{config.file} exists already, and this host {'has synced with it' if has_synced else 'has a quorum'}",
                 f"It differs in: {', '.join(refused)}",
                 "Leave out these options. To change the host, use l2sync tree or l2sync config, or edit the file.",
             ]
@@ -123,6 +123,8 @@ def _tree_keys(config: Config, tree: TreeSection, name: str, plan: HostPlan, is_
         # The line that has set up a host gives no rights to a tree that was added later.
         if getattr(plan, flag) and (name in plan.typed_trees or not any(getattr(one, flag) for one in config.trees)):
             keys[flag] = True
+    if patterns := plan.excluded(name, dict(plan.trees) or [other.name for other in config.trees]):
+        keys["exclude"] = patterns
     invited = plan.invitation.settings_of(name) if plan.invitation else {}
     taken = (key for key in invited if key in _EQUAL_EVERYWHERE or (not is_settled and _is_untouched(tree, key)))
     return keys | {key: invited[key] for key in taken}

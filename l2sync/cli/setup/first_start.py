@@ -63,7 +63,9 @@ def require_previewable(config: Config, keys: Iterable[bytes]) -> None:
         )
 
 
-def confirm_merge(config: Config, invited: bool, new_key: bool, ask: bool, timeout_s: float) -> None:
+def confirm_merge(
+    config: Config, invited: bool, new_key: bool, ask: bool, timeout_s: float, list_all: bool = False
+) -> None:
     """Show the preview of each new tree that has files, and ask whether to go on. Raises Failure."""
     # Without a configuration or a key, an index is left from an earlier set-up, perhaps in another cluster.
     anew = new_key or not os.path.exists(config.file)
@@ -72,7 +74,7 @@ def confirm_merge(config: Config, invited: bool, new_key: bool, ask: bool, timeo
     for tree in config.trees:
         is_new = anew or not has_index(config, tree)
         if is_new and has_files(tree.path) and (found := _preview(config, tree, invited, timeout_s)):
-            say(["", *preview_lines(found)])
+            say(["", *(preview_lines(found, None) if list_all else preview_lines(found))])
             shown = True
     answer = ask_terminal("Merge, and start the agent? [y/N] ") if shown and ask else None
     if answer is not None and answer.lower() not in ("y", "yes"):

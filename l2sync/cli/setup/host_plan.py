@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import grp
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -36,6 +36,22 @@ class HostPlan:
     """Empty for raw Ethernet."""
     typed_trees: frozenset[str]
     """The trees that --tree names. The others are the invitation's."""
+    exclude: Sequence[str] = ()
+    """The values of --exclude."""
+
+    def excluded(self, name: str, names: Collection[str]) -> tuple[str, ...]:
+        """The patterns of --exclude for one of the trees ``names``. Raises UsageError if one fits no tree."""
+        patterns = []
+        for value in self.exclude:
+            tree, found, pattern = value.partition("=")
+            if not (found and tree in names):
+                if len(names) > 1:
+                    trees = ", ".join(names)
+                    raise click.UsageError(f"--exclude {value} names no tree; write TREE=PATTERN, with one of {trees}")
+                tree, pattern = name, value
+            if tree == name:
+                patterns.append(pattern)
+        return tuple(patterns)
 
     def text(self) -> str:
         """The configuration file, once all required values are there."""
@@ -62,6 +78,8 @@ class HostPlan:
 
     def _tree_settings(self, name: str) -> TreeSettings:
         settings = written_settings(self.invitation.settings_of(name)) if self.invitation else {}
+        if patterns := self.excluded(name, dict(self.trees)):
+            settings["exclude"] = patterns
         flags = {"allow_identity": self.allow_identity, "privileged": self.privileged}
         return settings | {key: True for key, is_set in flags.items() if is_set}
 

@@ -80,13 +80,19 @@ CONFIG_MODE = 0o644
     metavar="N",
     help=f"This host's UDP port (default: the inviting host's, or {DEFAULT_UDP_PORT}).",
 )
-@click.option("--node", metavar="NAME", help="This node's name (default: the host name).")
+@click.option("--node", metavar="NAME", help="This host's name in the cluster (default: its host name).")
 @click.option(
     "--tree",
     "trees",
     multiple=True,
     metavar="NAME=PATH",
     help="A tree to sync; with --invite, another path for one of its trees. May be repeated.",
+)
+@click.option(
+    "--exclude",
+    multiple=True,
+    metavar="PATTERN",
+    help="Paths that this host does not store; with several trees, write TREE=PATTERN. May be repeated.",
 )
 @click.option(
     "--invite",
@@ -96,6 +102,7 @@ CONFIG_MODE = 0o644
 )
 @click.option("--start", is_flag=True, help="Also create the trees, check, start the service, and print the status.")
 @click.option("--yes", is_flag=True, help="With --start: do not ask before files are merged.")
+@click.option("--all", "everything", is_flag=True, help="With --start: list all paths in the preview of the merge.")
 @click.option(
     "--timeout",
     type=Duration(0),
@@ -105,7 +112,7 @@ CONFIG_MODE = 0o644
     help="With --start: how long to wait for the other hosts.",
 )
 @click.option("--allow-identity", is_flag=True, help="Allow trees that contain this host's identity, such as /etc.")
-@click.option("--privileged", is_flag=True, help="Accept files of root also in trees that other users can write to.")
+@click.option("--privileged", is_flag=True, help="Accept root's files also in trees that other users can write to.")
 @click.option("--harden", is_flag=True, help="Also run `l2sync harden`.")
 def init(
     config: Path,
@@ -117,9 +124,11 @@ def init(
     port: int | None,
     node: str | None,
     trees: Sequence[str],
+    exclude: Sequence[str],
     invite: str | None,
     start: bool,
     yes: bool,
+    everything: bool,
     timeout: float,
     allow_identity: bool,
     privileged: bool,
@@ -171,11 +180,12 @@ def init(
         require_service()
     key_file = key_file and key_file.absolute()
     plan = HostPlan(key_file, cluster, interfaces, node, named, allow_identity, privileged, invitation, {}, typed)
+    plan = replace(plan, exclude=exclude)
     network = udp_plan(udp, peers, port, invitation)
     setup = _repeated_setup(config, plan, network) if os.path.lexists(config) else _new_setup(config, plan, network)
     if harden:
         drop_in(setup.config)  # raises Failure for a path that systemd does not support
-    _set_up(setup, invitation, harden=harden, start=start, ask=not yes, timeout_s=timeout)
+    _set_up(setup, invitation, harden=harden, start=start, ask=not yes, list_all=everything, timeout_s=timeout)
     say_if_unchanged("this host is set up")
 
 
@@ -191,12 +201,19 @@ class _Setup:
 
 
 def _set_up(
-    setup: _Setup, invitation: Invitation | None, *, harden: bool, start: bool, ask: bool, timeout_s: float
+    setup: _Setup,
+    invitation: Invitation | None,
+    *,
+    harden: bool,
+    start: bool,
+    ask: bool,
+    list_all: bool,
+    timeout_s: float,
 ) -> None:
     """Change the host. Raises Failure."""
     config, invited = setup.config, invitation is not None
     roots = {tree.path: IntendedRoot(tree.path) for tree in config.trees}  # before a preview shows them
-    wrote_key = _write_files(setup, invitation, start=start, ask=ask, timeout_s=timeout_s)
+    wrote_key = _write_files(setup, invitation, start=start, ask=ask, list_all=list_all, timeout_s=timeout_s)
     new_cluster = wrote_key and not invited
     # A hardened service could not write to a corrected path.
     harden = harden or (setup.corrects is not None and is_for_service(config) and DROP_IN.exists())
@@ -226,7 +243,9 @@ def _set_up(
             say(to_join_instead(config))
 
 
-def _write_files(setup: _Setup, invitation: Invitation | None, *, start: bool, ask: bool, timeout_s: float) -> bool:
+def _write_files(
+    setup: _Setup, invitation: Invitation | None, *, start: bool, ask: bool, list_all: bool, timeout_s: float
+) -> bool:
     """Write key and configuration, or neither if the merge is declined. Returns whether the key file is new."""
     config, key_file, invited = setup.config, Path(setup.config.cluster.key_file), invitation is not None
     # A new key would cut off a configured host whose key is lost. The error says what to do instead.
@@ -237,7 +256,7 @@ def _write_files(setup: _Setup, invitation: Invitation | None, *, start: bool, a
             if start and invitation is not None:
                 require_previewable(config, invitation.keys.values())
             if start and (invited or not wrote_key):
-                confirm_merge(config, invited, anew, ask, timeout_s)
+                confirm_merge(config, invited, anew, ask, timeout_s, list_all)
             _mark_joining(config, invited, anew)
             _write_config(config, setup.text, setup.edits)
     except BaseException:

@@ -92,8 +92,8 @@ def preview_lines(found: Preview, most: int | None = _FEW) -> Iterator[str]:
             "  of these, deleted there", found.deleted_there, "are newer, and will be restored there", most
         )
     if found.narrowed:
-        fate = "their directory is more open there: they lose the access that it withholds here"
-        yield from _kind("  of these, narrowed", found.narrowed, fate, most)
+        fate = "their directory lets more users in there, so they get a stricter mode"
+        yield from _kind("  of these, restricted", found.narrowed, fate, most)
     if found.set_aside:
         yield from _kind("deleted or replaced there", found.set_aside, "will move to .l2sync/aside on this host", most)
     yield from _kind("only there", found.only_there, comes, most)
@@ -176,9 +176,9 @@ def _owner(one: Version) -> str:
 
 def _notes(found: Preview) -> Iterator[str]:
     """Reasons why the preview may be incomplete or change."""
-    if found.state_lost:
+    if found.state_lost and found.only_here:
         name = found.tree.name
-        yield "This tree was in sync before, but its state is lost. Files that only this host has wait for a decision:"
+        yield f"This host has lost its index of {name}, so the files that only it has are held until you decide:"
         yield f"l2sync approve {name} sends them to the other hosts, l2sync restore {name} moves them to .l2sync/aside."
     if found.partial_source:
         yield f"{printable(found.compared_with)} has only a part of the tree, so hosts that are away may have more."

@@ -30,12 +30,14 @@ from .tokens import PREFIX, TokenFile
 from .web_pages import has_own_name, is_from_elsewhere, is_of_another_site
 
 _UNKNOWN = (
-    "who are you? Send a token (Authorization: Bearer ..., see l2sync token), use a certificate of this host's CA, or "
-    "call from this host as root or as a member of the agent's control_group"
+    "authentication is required: send a token (Authorization: Bearer ..., see l2sync token), use a certificate of this "
+    "host's CA, or call from this host as root or as a member of the agent's control_group"
 )
+_UNKNOWN_USER = "the gate can't find out which local user has opened this connection, as happens in some containers"
+_USE_TOKEN = "make a token with l2sync token add, and send it (Authorization: Bearer ...)"
 _WORKLOAD_ROLES = {Rights.BASIC: Role.NONE, Rights.READ: Role.READ, Rights.OPERATE: Role.OPERATE}
-_ELSEWHERE = "a page of another site has sent this"
-_NAME = "the request names this host by a name that it does not know: use its address, or add the name to names"
+_ELSEWHERE = "this request comes from a web page of another site; to allow that site, add it to origins under [gate]"
+_NAME = "the gate does not know the name in the Host header: use its IP address, or add it to names under [gate]"
 
 
 class Caller(NamedTuple):
@@ -120,6 +122,7 @@ class Authentication:
         """The addresses that have sent a weak token of our hosts."""
         self._tokens = TokenFile(Path(settings.tokens))
         self._failed = FailedAttempts()
+        self._has_logged_unknown_user = False
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "websocket":
@@ -229,6 +232,11 @@ class Authentication:
             return Caller(False, addresses, name=addresses[0])
         if user is not None and self._settings.others == "read":
             return Caller(False, granted=Role.READ, name=user_name(user))
+        if user is None and is_loopback(host):
+            if not self._has_logged_unknown_user:  # once, since anybody could fill the log
+                self._has_logged_unknown_user = True
+                structlog.get_logger().warning("local_user_unknown", reason=_UNKNOWN_USER, remedy=_USE_TOKEN)
+            raise Refused(401, "unauthorized", f"{_UNKNOWN_USER}; {_USE_TOKEN}")
         raise Refused(401, "unauthorized", _UNKNOWN)
 
 

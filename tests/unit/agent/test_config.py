@@ -126,9 +126,9 @@ def test_trees_must_not_overlap(one: str, other: str):
     ("lines", "key", "reason"),
     [
         ('queue = "7"', "queue", "a number in quotes"),
-        (f'queue = "{"x" * 65}"', "queue", "is no queue"),
+        (f'queue = "{"x" * 65}"', "queue", "is not a valid queue name"),
         ('queue = 7\ntree = "other"', "tree", "there is no tree"),
-        ("queue = 7\non = []", "on", "there is no event"),
+        ("queue = 7\non = []", "on", "the list of events is empty"),
     ],
 )
 def test_a_feed_that_can_send_nothing_is_a_fault(lines: str, key: str, reason: str):
@@ -212,6 +212,11 @@ def test_interfaces_that_cannot_be_meant_are_refused(written: str, told: str) ->
     with pytest.raises(ConfigError, match=r"cluster\.interface") as raised:
         parse_config(text, "f")
     assert told in str(raised.value)
+
+
+@pytest.mark.parametrize("transport", ['"UDP"', '["Udp"]'])
+def test_udp_in_any_case_needs_no_interface(transport):
+    assert parse_config(GOOD.replace('interface = "eth0"', f"transport = {transport}"), "f.toml").cluster.uses_udp
 
 
 def test_udp_needs_no_interface():

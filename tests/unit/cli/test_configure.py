@@ -266,6 +266,16 @@ def test_a_mistaken_pattern_is_set_and_named(
     assert getattr(load_config(host.file).trees[0], key) == ("My Files/", *meant) and not checked()
 
 
+def test_a_change_of_exclude_says_that_the_history_is_emptied(host: Host) -> None:
+    warning = "empties the tree's history"
+    assert warning in host("config", "set", "tree.www.exclude", "media/", "--dry-run")
+    assert warning not in host("config", "set", "tree.www.exclude", "[]")
+    assert warning in host("config", "set", "tree.www.exclude", "media/")
+    assert warning not in host("config", "set", "tree.www.exclude", "media/")
+    assert warning in host("config", "unset", "tree.www.exclude")
+    assert warning not in host("config", "set", "tree.a.b.exclude", "media/"), "it was never synced"
+
+
 def test_tree_add_names_a_mistaken_pattern(host: Host) -> None:
     assert "write '/media/'" in host("tree", "add", "new", "@/new", "--exclude", "./media/", code=78)
     host("tree", "add", "new", "@/new", "--exclude", "*.iso *.mp4")

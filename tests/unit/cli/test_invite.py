@@ -304,6 +304,25 @@ def test_a_line_can_be_repeated_after_the_cluster_has_changed(join: Run, tmp_pat
     assert status == 0 and "l2sync tree add new /srv/new" in out and file.read_text() == edited
 
 
+def test_a_new_host_can_exclude_paths(join: Run, tmp_path: Path) -> None:
+    invitation, file = invitation_to(tmp_path / "www"), tmp_path / "etc/c.toml"
+    assert join(invitation, "--exclude", "/media/", "--exclude", "a=b")[0] == 0
+    assert load_config(file).trees[0].exclude == ("/media/", "a=b")
+    assert "nothing changed" in join(invitation, "--exclude", "/media/", "--exclude", "a=b")[1]
+    assert join(invitation, "--exclude", "invited=*.iso")[0] == 0
+    assert load_config(file).trees[0].exclude == ("*.iso",)
+
+
+def test_with_several_trees_an_exclusion_names_its_tree(join: Run, tmp_path: Path) -> None:
+    trees = tuple(InvitedTree(name, f"{tmp_path}/trees/{name}") for name in ("www", "conf"))
+    invitation = text_of(Invitation("web", {1: KEY}, trees))
+    status, _, err = join(invitation, "--exclude", "media/")
+    assert status == 64 and "write TREE=PATTERN, with one of www, conf" in err
+    assert join(invitation, "--exclude", "www=./media/")[0] == 78 and not (tmp_path / "etc").exists()
+    assert join(invitation, "--exclude", "www=media/")[0] == 0
+    assert [tree.exclude for tree in load_config(tmp_path / "etc/c.toml").trees] == [("media/",), ()]
+
+
 def test_privileged_is_added_by_a_repeated_line(join: Run, tmp_path: Path) -> None:
     for more in ([], ["--privileged"], []):
         assert join(invitation_to(tmp_path / "www"), *more)[0] == 0

@@ -26,6 +26,7 @@ from l2sync.gate.http.failed_attempts import MOST, WINDOW_S, FailedAttempts
 from l2sync.gate.http.roles import Role, needs, note
 from l2sync.gate.http.server import build_app, open_sockets, serve
 from l2sync.gate.http.settings import HttpSettings
+from l2sync.gate.http.socket_owner import Peer
 from l2sync.gate.http.tokens import new_token, write_tokens
 
 LOCAL = ("127.0.0.1:0",)
@@ -62,6 +63,19 @@ async def ask(
 
 
 # --- users of this host ----------------------------------------------------------------------------
+
+
+async def test_a_local_caller_whose_user_is_unknown_is_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def unknown(peer: Peer) -> None:
+        return None
+
+    monkeypatch.setattr(Peer, "owner", unknown)
+    with capture_logs() as logs:
+        async with served() as url, httpx2.AsyncClient(trust_env=False) as client:
+            replies = [await client.get(f"{url}/read") for _ in range(2)]
+    for reply in replies:
+        assert reply.status_code == 401 and "which local user" in reply.text and "as root" not in reply.text
+    assert [log["event"] for log in logs].count("local_user_unknown") == 1
 
 
 _ASK = """
