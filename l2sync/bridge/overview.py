@@ -40,7 +40,7 @@ def _role(record: HostRecord, segment: Segment) -> str:
 
 def _problem(here: HostRecord, view: View, links: Links, settings: OverlaySettings) -> str:
     if not settings.listen and not settings.overlords:
-        return "this host knows no other: set listen or overlords under [overlay]"
+        return "this host has no address of another segment's gate: set listen or overlords under [overlay]"
     if len(view.segments) > 1 and not view.problem:
         return ""
     problems = [*links.problems(), view.problem]  # the cause first: without a link, no far quorum answers

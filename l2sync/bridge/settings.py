@@ -67,10 +67,10 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
         if self.coordinator == "zookeeper" and not self.zookeeper:
             yield "zookeeper", "it is empty, and the coordinator needs it"
         if not self.zookeeper_root.startswith("/") or self.zookeeper_root.endswith("/"):
-            yield "zookeeper_root", f"{self.zookeeper_root!r} is no path of ZooKeeper"
+            yield "zookeeper_root", f"{self.zookeeper_root!r} is not a ZooKeeper path"
         if bool(self.zookeeper_user) != bool(self.zookeeper_password_file):
             missing = "zookeeper_password_file" if self.zookeeper_user else "zookeeper_user"
-            yield missing, "it is missing, and the other one of the two is set"
+            yield missing, "it is missing; zookeeper_user and zookeeper_password_file must both be set"
         yield from value_faults("max_rate", parse_rate_limit, self.max_rate)
 
     def warnings(self, has_segment: bool) -> Iterator[tuple[str, str]]:

@@ -108,14 +108,14 @@ class Client:
         except OSError as error:
             with contextlib.suppress(OSError, msgspec.DecodeError):  # the agent may have said why it has closed
                 check_reply(decode_reply(self._socket.recv(1 << 16, socket.MSG_DONTWAIT)))
-            raise NoAgent(f"the agent at {self._path} went away: {error.strerror or error}") from None
+            raise NoAgent(f"lost the connection to the agent at {self._path}: {error.strerror or error}") from None
 
     def receive(self) -> Reply:
         """Wait for the reply to the request that was sent. Raises RequestFailed, NoAgent."""
         try:
             reply = decode_reply(self._line())
         except OSError as error:
-            raise NoAgent(f"the agent at {self._path} went away: {error.strerror or error}") from None
+            raise NoAgent(f"lost the connection to the agent at {self._path}: {error.strerror or error}") from None
         except msgspec.DecodeError:
             raise NoAgent(f"the program that answers at {self._path} is not an l2sync agent of this version") from None
         return check_reply(reply)
@@ -165,7 +165,7 @@ class Client:
 
 def _explain(path: Path, error: OSError) -> str:
     if isinstance(error, PermissionError):
-        return f"{path}: permission denied; be root, or in the group that control_group names (see l2sync check)"
+        return f"{path}: permission denied; run this as root, or as a member of control_group (see l2sync check)"
     if isinstance(error, FileNotFoundError | ConnectionRefusedError):
         return (
             f"no agent answers at {path}; run l2sync check, which names what keeps it from starting, "

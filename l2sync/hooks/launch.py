@@ -66,9 +66,9 @@ class Launcher:
         finally:
             self._guards.discard(process.pid)
         if status == WAS_ENDED and time.monotonic() - began >= hook.timeout:
-            return Outcome(f"it had not ended after {hook.timeout:g} s", status)
+            return Outcome(f"it timed out after {hook.timeout:g} s", status)
         if status < 0 or status > 128:
-            return Outcome(f"signal {-status if status < 0 else status - 128} has ended it", status)
+            return Outcome(f"it was killed by signal {-status if status < 0 else status - 128}", status)
         return Outcome(f"it has ended with status {status}" if status else "", status)
 
     async def _start(self, hook: HookSection, work: Work) -> trio.Process:

@@ -65,8 +65,8 @@ def _lacking(run: tuple[str, ...]) -> tuple[str, str]:
         return f"{run[0]} is not executable", f"chmod +x {run[0]}"
     words = run[0].split()
     if len(run) == 1 and len(words) > 1 and shutil.which(words[0], path=PATH):
-        return f"there is no program {run[0]}", f"write each word for itself: run = {json.dumps(words)}"
-    remedy = f"install it, or give its path; others are looked for in {PATH}"
+        return f"there is no program {run[0]}", f"write each word as an item: run = {json.dumps(words)}"
+    remedy = f"install it, or give its absolute path; names are searched in {PATH}"
     return f"there is no program {run[0]}", remedy
 
 
@@ -82,7 +82,7 @@ def _of_program(config: Config, where: str, name: str, user: int, program: str) 
     """Who can change a program can do what its user can."""
     with contextlib.suppress(OSError):
         if (found := who_changes(program, user)) is not None:
-            reason = f"{found[0]} can change {program}, by {found[1]}, and so act as {name}"
+            reason = f"{found[0]} can change {program} through {found[1]}, and so act as {name}"
             remedy = "move it to a place where only root can write, such as /usr/local/sbin"
             yield Fault(config.file, f"{where}.run", reason, remedy, fatal=False)
     yield from _of_others(config, program, f"{where}.run", name)

@@ -84,6 +84,8 @@ class QueueNames:
         if not self._is_name(name):
             return f"a queue's name has 1 to {self.MAX_NAME} characters, and is no number"
         if len(self.numbers) >= self.MAX_NAMES:
-            return f"there are {self.MAX_NAMES} names of queues already: take one away"
+            return (
+                f"there are {self.MAX_NAMES} names of queues already: remove one with l2sync queue names NAME --delete"
+            )
         self.numbers[name], self.names[number] = number, name
         return ""

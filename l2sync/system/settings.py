@@ -32,5 +32,5 @@ def split_address(address: str) -> tuple[str, int]:
     host, _, port = address.rpartition(":")
     host = host.removeprefix("[").removesuffix("]")
     if not is_ip(host) or not port.isascii() or not port.isdecimal() or int(port) > 65535:
-        raise SettingsError(f"{address} is no IP address with a port")
+        raise SettingsError(f"{address} is not an IP address with a port")
     return host, int(port)

@@ -20,7 +20,7 @@ _REMEDIES = {
     "certificate": "give the path of this host's certificate (PEM)",
     "key": "give the path of the certificate's key (PEM)",
     "ca": "give the path of the certificate of your CA (PEM)",
-    **dict.fromkeys(("foreign", "tokens", "certificates", "others", "names"), "remove it: a witness has no use for it"),
+    **dict.fromkeys(("foreign", "tokens", "certificates", "others", "names"), "remove it: a witness does not use it"),
 }
 
 
@@ -43,7 +43,7 @@ class WitnessSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_fi
             yield "state_dir", f"{self.state_dir!r} is not an absolute path"
         here = all(is_loopback(address.rpartition(":")[0].strip("[]")) for address in self.listen)
         if not (self.token_file or self.ca or here):
-            yield "token_file", "it is missing, and so is ca, so the witness would hear no other host"
+            yield "token_file", "it is missing, and so is ca, so the witness would refuse all hosts"
 
 
 def load_witness_settings(path: Path) -> WitnessSettings:

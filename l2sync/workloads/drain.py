@@ -61,7 +61,7 @@ async def drain(agent: TrioClient, node: str, timeout_s: float | None = None) ->
             break
         if trio.current_time() >= deadline:
             reasons = "; ".join(f"{one.workload.name}: {one.why or one.state}" for one in pending)
-            remedy = f"stop what can't leave, or run l2sync workload undrain {quote(node)}"
+            remedy = f"stop the remaining ones, or run l2sync workload undrain {quote(node)}"
             raise RequestFailed("timeout", f"not all workloads have moved from {node}: {reasons}; {remedy}")
         await trio.sleep(_POLL_INTERVAL_S)
     if kills := [kill for one in found if (kill := one.killed_since(since[one.workload.name]))]:
@@ -101,4 +101,4 @@ async def _require_known(agent: TrioClient, node: str) -> None:
         *(one.name for one in status.peers),
         *(one.name for one in status.attendance.away),
     }:
-        raise RequestFailed("not_found", f"there is no node {node}: see l2sync status")
+        raise RequestFailed("not_found", f"there is no host {node}: see l2sync status")

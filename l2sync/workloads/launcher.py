@@ -71,16 +71,16 @@ class Launcher:
         try:
             order = json_decoder(LaunchOrder)(line)
         except msgspec.DecodeError as error:
-            raise LaunchRefused(f"the gate's order is not valid ({error}): restart l2sync-gate") from None
+            raise LaunchRefused(f"the gate's start request is not valid ({error}): restart l2sync-gate") from None
         if len(self._sockets) != 3:
-            raise LaunchRefused("the gate's order lacks its sockets: restart l2sync-gate")
+            raise LaunchRefused("the gate's start request lacks its sockets: restart l2sync-gate")
         return order, uid
 
     def check(self, order: LaunchOrder, policy: Policy, gate_uid: int) -> Account:
         """The account as which the order may run. Raises LaunchRefused."""
         workload, unit = order.workload, f"{COMMAND_UNIT}{self._instance}.service"
         if not is_command_unit(workload) or unit_of(workload) != unit:
-            raise LaunchRefused(f"the gate's order is not for {unit}")
+            raise LaunchRefused(f"the gate's start request is not for {unit}")
         if reason := objection(workload):
             raise LaunchRefused(reason)
         if workload.user not in policy.users:

@@ -175,7 +175,7 @@ def stale_reason(inputs: PlacementInput, host: str) -> str:
     workload, run = inputs.declared, inputs.run
     if workload is None or not workload.tree or not run.host or run.tree != workload.tree or has_data(inputs, host):
         return ""
-    stale = f"the tree {workload.tree} of {host} may lack what it wrote last"
+    stale = f"the tree {workload.tree} of {host} may lack the workload's latest data"
     if not run.replicas:
         return f"{stale}, as the quorum is from a backup"
     if others := [one for one in replicas(inputs) if one != host]:

@@ -40,7 +40,7 @@ async def list_stale(agent: TrioClient) -> list[WorkloadInfo]:
                 since=run.ended_at or run.since,
                 restarts=run.restarts,
                 replicas=tuple(host for host in run.replicas if has_data(inputs, host)),
-                why=f"read from this host's copy, in which it is to be {workload.wanted}",
+                why=f"read from this host's copy, in which it is set to {workload.wanted}",
                 incident=run.incident,
                 drained=run.host in drained,
             )

@@ -106,7 +106,7 @@ class WorkloadStore:
             except RequestFailed as error:
                 if error.code != "changed":
                     raise
-        raise RequestFailed("failed", f"{name} is changed by others all the time; try again")
+        raise RequestFailed("failed", f"{name} keeps being changed by other commands; try again")
 
     async def start(self, name: str, host: str = "", force: bool = False) -> Workload:
         """Start a workload, on this host if one is named and it isn't running.
@@ -144,7 +144,7 @@ class WorkloadStore:
         status = await self._agent.ask(StatusQuery(), Status)
         online = frozenset({status.node.name, *(peer.name for peer in status.peers if peer.state == "online")})
         if host not in online:
-            raise RequestFailed("failed", f"no node {host} is online: see l2sync status")
+            raise RequestFailed("failed", f"no host {host} is online: see l2sync status")
         await self._refuse_drained(host)
         positions = (await query_positions(self._agent, [run])).positions
         inputs = PlacementInput(
@@ -174,7 +174,7 @@ class WorkloadStore:
         """Refuse a second workload with the same machine or unit: two hosts would run it at once."""
         for other in (await self.all()).values() if workload.engine != "process" else ():
             if other.name != workload.name and _unit_key(other) == _unit_key(workload):
-                raise RequestFailed("failed", f"{unit_of(workload)} is what the workload {other.name} runs already")
+                raise RequestFailed("failed", f"{unit_of(workload)} is already used by the workload {other.name}")
 
     async def _refuse_unknown_tree(self, tree: str) -> None:
         """Refuse a tree that no host is known to have: the workload would wait for ever."""

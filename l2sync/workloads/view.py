@@ -66,7 +66,7 @@ def _state(inputs: PlacementInput, wall_time: float) -> tuple[str, str]:
         return ("stopping" if run.ended_at else "starting"), ""
     target = move_target(workload, run)
     if target not in ("", run.host, run.successor):
-        return "stopping", f"it will end when {target} is ready to go on"
+        return "stopping", f"it will stop when {target} is ready to take over"
     if workload.wanted == "stopped" or workload.generation != run.generation or can_leave(inputs):
         return "stopping", ""
     if run.launching:
@@ -75,9 +75,9 @@ def _state(inputs: PlacementInput, wall_time: float) -> tuple[str, str]:
         return "waiting", f"{run.problem}; it will be started again"
     needs = (f"the tree {workload.tree} in sync, and " if workload.tree else "") + _gate_requirement(workload)
     if run.host in inputs.drained:
-        return "running", f"{run.host} is drained, but no other host is ready to take over: that takes {needs}"
+        return "running", f"{run.host} is drained, but no other host is ready to take over: a host needs {needs}"
     if run.declined and run.declined == workload.host:
-        return "running", f"{run.declined} was to run it, but was not ready in time: that takes {needs}"
+        return "running", f"{run.declined} was to run it, but was not ready in time: it needs {needs}"
     return "running", ""
 
 
@@ -93,8 +93,8 @@ def _missing_data(inputs: PlacementInput) -> str:
     """Why no online host has what the workload wrote last."""
     run, away = inputs.run, ", ".join(replicas(inputs))
     if not run.replicas:
-        return "the quorum is from a backup, so no host is known to have what it wrote last"
-    where = f"what it wrote last is only on hosts that are away ({away})" if away else "no host has what it wrote last"
+        return "the quorum is from a backup, so no host is known to have its latest data"
+    where = f"its latest data is only on hosts that are away ({away})" if away else "no host has its latest data"
     if inputs.tree_state in ("scanning", "held", "waiting"):
         return f"{where}; the tree {run.tree} of {inputs.host} is {inputs.tree_state}: see l2sync status"
     if named := [host for host in run.replicas if host in inputs.online]:
@@ -109,7 +109,8 @@ def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:
     assert workload is not None
     eligible = [host for host in inputs.online if not stale_reason(inputs, host)]
     if not eligible and not (workload.forced and workload.generation != run.generation):
-        return f"{_missing_data(inputs)}; l2sync workload start {quote(workload.name)} --host NODE --force does without"
+        remedy = f"to start it anyway: l2sync workload start {quote(workload.name)} --host NODE --force"
+        return f"{_missing_data(inputs)}; {remedy}"
     if eligible and inputs.drained.issuperset(eligible):
         return f"all hosts that could run it are drained ({', '.join(sorted(eligible))}): see l2sync workload undrain"
     # An offer that is missing may be about to be written.
@@ -125,7 +126,7 @@ def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:
     needs = _gate_requirement(workload)
     if workload.tree and inputs.tree_state is None:
         if run.position is not None and (named := set(eligible) - {inputs.host}):
-            unknown = f"{inputs.host} has no tree {workload.tree}, so it can't tell which host has what it wrote last"
+            unknown = f"{inputs.host} has no tree {workload.tree}, so it can't tell which host has its latest data"
             return f"no host has started it; {unknown}: run l2sync workload list on {min(named)}"
-        return f"no host has started it: that takes the tree {workload.tree}, which {inputs.host} has not, and {needs}"
-    return f"no host has started it: that takes {needs}"
+        return f"no host has started it: a host needs the tree {workload.tree}, which {inputs.host} lacks, and {needs}"
+    return f"no host has started it: a host needs {needs}"

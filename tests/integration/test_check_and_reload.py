@@ -78,7 +78,7 @@ def test_following_the_remedies_of_check_gives_what_it_says(cluster: Make) -> No
 
     edit(agent, "[[tree]]\n", "[[tree]]\nprivileged = true\n")
     assert agent.ask("reload").returncode == 0
-    assert wait(lambda: privileged(agent) is True) and "are taken" in check(agent)["trees"][0]["trust"]
+    assert wait(lambda: privileged(agent) is True) and "are accepted" in check(agent)["trees"][0]["trust"]
 
 
 def test_what_a_reload_did_not_apply_fails_it_and_stays_in_the_status(cluster: Make) -> None:

@@ -95,7 +95,7 @@ def test_a_group_goes_on_when_its_masters_end(place: Path) -> None:
         # Ours becomes master.
         first.send_signal(signal.SIGKILL)
         assert wait(lambda: "master this host" in site.status())
-        assert "This group promises less" in site.status()
+        assert "This group has weaker guarantees" in site.status()
         assert site.setting("set", "by", "ours") == ""
         assert wait(lambda: site.values(2).get("by") == "ours")
         site.start_program(1, "--submit")

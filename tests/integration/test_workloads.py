@@ -196,7 +196,7 @@ def test_a_host_with_an_old_tree_does_not_open_the_shop(place: Path) -> None:
         assert wait(third.answers)
         here.start_gate(third)
         time.sleep(15)
-        reason = "the tree www of web2 may lack what it wrote last, which is on web0, web1"
+        reason = "the tree www of web2 may lack the workload's latest data, which is on web0, web1"
         assert wait(lambda: reason in " ".join(here.listed().split())), here.listed()
         assert here.open_at() is None
         # Until an administrator says that this will do

@@ -88,7 +88,7 @@ class _Reader(TableReader):
         for number, table in enumerate(tables, 1):
             where = f"hook[{number}]"
             if isinstance(table, dict) and isinstance(line := table.get("run"), str):
-                self.fault(f"{where}.run", "it is a text, but no shell would read it", _as_list(line))
+                self.fault(f"{where}.run", "it must be a list of words, since no shell runs it", _as_list(line))
                 continue
             if (hook := self.section(HookSection, where, table)) is not None:
                 hook = msgspec.structs.replace(hook, name=hook_name(table))
@@ -123,7 +123,7 @@ def _faults(hook: HookSection, trees: Sequence[object]) -> Iterator[tuple[str, s
         yield "run", "there is no command"
         return  # its name comes from that
     if not hook.name.strip() or not hook.name.isprintable() or len(hook.name) > MOST_HOOK_NAME:
-        yield "name", f"{hook.name!r} is no name for a hook"
+        yield "name", f"{hook.name!r} is not a valid hook name"
     if "/" in hook.run[0] and not hook.run[0].startswith("/"):
         yield "run", f"{hook.run[0]!r} is neither a program's name nor an absolute path"
     if any("\0" in word for word in hook.run):
@@ -131,9 +131,9 @@ def _faults(hook: HookSection, trees: Sequence[object]) -> Iterator[tuple[str, s
     if hook.tree and hook.tree not in trees:
         yield "tree", f'there is no tree "{hook.tree}"'
     if not hook.on:
-        yield "on", "there is no event"
+        yield "on", "the list of events is empty"
     elif hook.tree and not _OF_TREES.intersection(hook.on):
-        yield "tree", f"{', '.join(hook.on)}: such an event is of no tree"
+        yield "tree", f"{', '.join(hook.on)}: these events concern no tree"
     if hook.paths and "batch" not in hook.on:
-        yield "paths", 'only "batch" has paths, which is not in `on`'
+        yield "paths", 'paths apply only to the event "batch", which is not in `on`'
     yield from (("paths", reason) for reason in pattern_faults(hook.paths))

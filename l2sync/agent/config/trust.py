@@ -11,7 +11,7 @@ from l2sync.store.tree_store import index_place
 
 from .file import Config, TreeSection
 
-_WHAT = "set-id bits, devices, file capabilities and files of root"
+_WHAT = "set-id bits, devices, file capabilities and root's files"
 
 
 def trust_of(config: Config, tree: TreeSection) -> str:
@@ -19,13 +19,13 @@ def trust_of(config: Config, tree: TreeSection) -> str:
     try:
         privileged, only_root = takes_roots_files(config, tree), only_root_writes(os.stat(tree.path))
     except OSError as error:
-        return f"it is unknown whether {_WHAT} are taken from other hosts ({error})"
+        return f"it is unknown whether {_WHAT} are accepted from other hosts ({error})"
     if tree.privileged is not None:
-        return f"{_WHAT} are {'taken' if privileged else 'refused'} from other hosts (as configured)"
+        return f"{_WHAT} are {'accepted' if privileged else 'refused'} from other hosts (as configured)"
     if privileged:
-        return f"{_WHAT} are taken from other hosts (only root can write to the tree's root)"
+        return f"{_WHAT} are accepted from other hosts (only root can write to the tree's root)"
     why = f"a user other than root {'could once' if only_root else 'can'} write to the tree's root"
-    remedy = f"to take them, set privileged = true: l2sync config set tree.{tree.name}.privileged true"
+    remedy = f"to accept them, set privileged = true: l2sync config set tree.{tree.name}.privileged true"
     return f"{_WHAT} are refused from other hosts ({why}); {remedy}"
 
 

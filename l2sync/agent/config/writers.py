@@ -61,7 +61,7 @@ def read_trusted(path: Path, missing: str) -> str:
     text = read_text(path, missing)
     if (found := who_changes(path)) is not None:
         who, place = found
-        reason = f"{who} can change it, by {place}" if place != str(path) else f"{who} can change it"
+        reason = f"{who} can change it through {place}" if place != str(path) else f"{who} can change it"
         remedy = f"give {place} to root alone: chown root: {place} && chmod go-w {place}"
         raise ConfigError([Fault(str(path), "", f"{reason}, and so the commands that root runs", remedy)])
     return text

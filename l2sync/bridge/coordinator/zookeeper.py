@@ -196,7 +196,7 @@ class ZookeeperRegistry:
                 path = f"{parent}/{existing[0]}"
                 stat = await self._client.call(lambda client: client.exists_async(path))
                 if stat is None or stat.ephemeralOwner != self._client.session_id:
-                    raise Unavailable("this host's last session with ZooKeeper still ends")
+                    raise Unavailable("waiting for this host's last ZooKeeper session to expire")
             else:
                 path, stat = await self._client.call(
                     lambda client: client.create_async(
@@ -207,7 +207,7 @@ class ZookeeperRegistry:
             raise Unavailable("this segment has no number yet") from None
         if stat.czxid in self._entries and self._entries[stat.czxid].path != path:
             # A ZooKeeper that was set up anew uses zxids again. The older entry goes with its next renewal.
-            raise Unavailable("an entry of this host from before ZooKeeper lost its data still ends")
+            raise Unavailable("waiting for this host's entry from before ZooKeeper's data loss to expire")
         self._entries[stat.czxid] = _Entry(path, segment)
         return int(stat.czxid)
 

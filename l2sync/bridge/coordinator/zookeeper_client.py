@@ -119,7 +119,7 @@ class ZookeeperClient:
         except _EXPECTED_ERRORS:
             raise
         except NoAuthError:
-            reason = "zookeeper_user may not write there" if self._login else "it wants a zookeeper_user"
+            reason = "zookeeper_user may not write there" if self._login else "it requires zookeeper_user to be set"
             raise Unavailable(f"ZooKeeper refuses this host's entries: {reason}") from None
         except KazooException as error:
             if isinstance(error, AuthFailedError | ConnectionClosedError):

@@ -131,7 +131,7 @@ class _Attempt:
             self._dialer.is_self = hello.instance == self._manager.hello().instance
             reason = self._manager.rejection_reason(hello)
         else:
-            reason = hello.error if isinstance(hello, Rejection) else "it is no gate of l2sync"
+            reason = hello.error if isinstance(hello, Rejection) else "it is not an l2sync gate"
         self._dialer.problem = reason or ""
         if reason is not None or not isinstance(hello, Hello):
             self._scope.cancel()

@@ -26,7 +26,7 @@ _MAX_CONNECTIONS = 1000
 _MAX_IN_FLIGHT = 64
 """The most JSON messages that are handled at a time, for each key, so that clients can't starve gates."""
 _BUSY = msgspec.json.encode({"error": "DIMINT_NODE_NOT_AVAILABLE", "text": "too many requests at a time"})
-_REVOKED_KEY = msgspec.json.encode(Rejection("this key of the cluster is no longer in force"))
+_REVOKED_KEY = msgspec.json.encode(Rejection("this cluster key is no longer valid"))
 _RETRY_DELAY_S = 1.0
 
 

@@ -12,7 +12,7 @@ UNCHANGED = "nothing changed"
 """Begins a line exactly if the whole command has changed nothing. Scripts and the Ansible role rely on it."""
 _CHANGED = "l2sync.changed"
 
-if_exists_option = click.option("--if-exists", is_flag=True, help="Succeed also if there is none of this name.")
+if_exists_option = click.option("--if-exists", is_flag=True, help="Succeed also if the name does not exist.")
 """For removals. It is no default, since a misspelt name would leave in place what was to go."""
 
 

@@ -38,7 +38,7 @@ _REMEDIES = {
     "gate.others": 'write others = "none" or "read"',
     "gate.names": 'give a list of names, such as names = ["web1.example"]',
     "gate.origins": 'give a list of sites, such as origins = ["https://admin.example"]',
-    "gate.members": 'give the URL of each node, such as members = { web1 = "http://10.0.0.1:10000" }',
+    "gate.members": 'give the URL of each host, such as members = { web1 = "http://10.0.0.1:10000" }',
     "gate.groups": 'give a list of names, such as groups = ["cluster1"]',
     "gate.workloads": 'give a list of engines (process, systemd, libvirt), such as workloads = ["process"]',
     "gate.workload_users": 'give a list of user names, such as workload_users = ["www-data"]',

@@ -62,7 +62,7 @@ def _wait(lease: LockLease, wait_s: float | None) -> None:
     while not lease.ready:
         now = boot_time()
         if lease.lost:
-            raise LeaseLost("the request for the lock has ended", lease.problem)
+            raise LeaseLost("the request for the lock was cancelled", lease.problem)
         if now >= ends:
             raise Failure(f"{lease.state.waits_for or 'another'} has the lock", Code.TIMEOUT)
         if not told and now >= began + _SAY_AFTER:

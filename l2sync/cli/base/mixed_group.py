@@ -29,7 +29,7 @@ def group_options(command: _Command) -> _Command:
         help=f"With --group: the configuration with the section [gate] (default: {DEFAULT_CONFIG}).",
     )
     name = click.option(
-        "--group", metavar="NAME", help="Use a group whose master may be another program, and which promises less."
+        "--group", metavar="NAME", help="Use this clusterconsensus group instead of the quorum. It can lose changes."
     )
     return name(config(command))
 

@@ -52,5 +52,5 @@ def check_program(command: Sequence[str]) -> None:
     """Raise Failure if there is no such program, before anything is taken for it."""
     if shutil.which(command[0]) is None:
         if os.path.isfile(command[0]):
-            raise Failure(f"{command[0]}: it is not executable: chmod +x makes it so", Code.NOT_EXECUTABLE)
+            raise Failure(f"{command[0]}: it is not executable; run chmod +x on it", Code.NOT_EXECUTABLE)
         raise Failure(f"{command[0]}: command not found", Code.NOT_FOUND)

@@ -85,7 +85,7 @@ def _known(found: tuple[HookSection, ...], socket: Path) -> list[HookInfo]:
             told = {hook.name: hook for hook in ask_status(client).hooks}
     except Failure as error:
         if found:
-            say(f"l2sync: what the hooks do is not known: {error.message}", err=True)
+            say(f"l2sync: the state of the hooks is unknown: {error.message}", err=True)
         state = UNKNOWN
     return [told.get(hook.name, HookInfo(hook.name, state)) for hook in found]
 

@@ -65,7 +65,10 @@ class KeyStep:
         """Wait until all online hosts have obeyed the setting's value. They go on trying, so a timeout only warns."""
         what = f"to {'drop' if self._is_drop else 'use'} key {self._key}"
         if late := self._wait(lambda checks: check not in checks if self._is_drop else checks[0] == check, what):
-            say(f"l2sync: warning: ordered, but yet {what}: {', '.join(late)}; see l2sync status", err=True)
+            say(
+                f"l2sync: warning: the step is stored, but still waits for {', '.join(late)} {what}; see l2sync status",
+                err=True,
+            )
 
     def _ordered_active_key(self) -> str:
         ordered = self._client.ask(GetSettingQuery(USE_KEY), SettingInfo).value

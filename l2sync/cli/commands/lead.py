@@ -37,7 +37,7 @@ def ttl_option(command: _Command) -> _Command:
         default="15s",
         show_default=True,
         metavar="TIME",
-        help="The quorum's lock ends this long after this host has failed. It is renewed before.",
+        help="If this host fails, its lock expires after this time. It is renewed while the host is up.",
     )(command)
 
 
@@ -49,7 +49,7 @@ def ttl_option(command: _Command) -> _Command:
 def lead(ctx: click.Context, name: str, ttl: float, socket: Path | None) -> None:
     """Run COMMAND on one host of the cluster at a time.
 
-    Say this on several hosts: one of them runs COMMAND, the others wait. If that host fails, or is cut off from the
+    Run this on several hosts: one of them runs COMMAND, the others wait. If that host fails, or is cut off from the
     majority of the quorum's members, COMMAND is ended there, and then another host runs it. COMMAND has the fencing
     token in L2SYNC_TOKEN, which only grows. When COMMAND and all that it has started, also daemons, have ended by
     themselves, so does this, with the exit status of COMMAND.

@@ -68,7 +68,7 @@ class Queue(click.ParamType[QueueId]):
         if re.fullmatch(_NUMBER, word) and -_MOST <= int(word) < _MOST:
             return int(word)
         if not 0 < len(word) <= 64:
-            self.fail(f"{word!r} is no queue: a name has 1 to 64 characters", param, ctx)
+            self.fail(f"{word!r} is not a valid queue: a name has 1 to 64 characters", param, ctx)
         return word
 
 
@@ -78,10 +78,10 @@ _json = click.option("--json", "as_json", is_flag=True, help="As JSON.")
 
 @click.group()
 def queue() -> None:
-    """Send messages, and receive them. Each is for one receiver, on any host.
+    """Send messages, and receive them. Each goes to one receiver, on any host.
 
     They need a quorum (see l2sync quorum). A message that was sent outlives the loss of a host. QUEUE is a name, or a
-    number. It need not be made before.
+    number. It is created at its first use.
     \f
     A message has up to 64 KiB. See docs/queues.md.
     """
@@ -113,14 +113,14 @@ def send(queue: QueueId, text: str, socket: Path | None) -> None:
     default="60s",
     show_default=True,
     metavar="TIME",
-    help="Others get it this long after this host has failed.",
+    help="If this host fails, the message is delivered again after this time.",
 )
 @click.option(
     "--max-deliveries",
     type=click.IntRange(0, _MOST),
     default=0,
     metavar="N",
-    help="If COMMAND fails, and it is the N-th time, put the message into the dead-letter queue.",
+    help="After the N-th failure of COMMAND, put the message into the dead-letter queue.",
 )
 @click.option(
     "--retry-delay",
@@ -146,7 +146,7 @@ def recv(
     as_json: bool,
     socket: Path | None,
 ) -> None:
-    """Get the first message of QUEUE that nobody else has.
+    """Get the first message of QUEUE that no other receiver holds.
 
     Without COMMAND, print the message, and delete it. With COMMAND, run it with the message on standard input. If it
     succeeds, the message is deleted. If it fails, it is delivered again after a delay. COMMAND has L2SYNC_QUEUE,
@@ -161,7 +161,7 @@ def recv(
     """
     command = given_command(ctx)
     if command and as_json:
-        raise click.UsageError("--json is for messages that are printed, and COMMAND gets this one")
+        raise click.UsageError("--json can't be combined with COMMAND, which gets the message on standard input")
     if command:
         check_program(command)  # else a misspelt name would use up deliveries
     query = ReceiveMessageQuery(queue, new_holder(), lease, wait, dead, max_deliveries)
@@ -217,7 +217,7 @@ def _run(
             _free(client, message, lease.ends_at)
             done = True
         elif lease.lost:
-            raise LeaseLost("the message is lost, and the command was ended", lease.problem, Code.NO)
+            raise LeaseLost("this host no longer holds the message, so the command was ended", lease.problem, Code.NO)
         return status
     finally:
         if not done:
@@ -236,7 +236,7 @@ def _free(client: Client, message: MessageInfo, ends_at: int) -> None:
 @click.option("--dead", is_flag=True, help="Delete those of the dead-letter queue.")
 @socket_option
 def clear(queue: QueueId, dead: bool, socket: Path | None) -> None:
-    """Delete the messages of QUEUE that nobody has, and print how many.
+    """Delete the unclaimed messages of QUEUE, and print how many.
 
     Messages that are sent meanwhile stay.
     """
@@ -340,7 +340,7 @@ def names(name: str | None, number: int | None, delete: bool, socket: Path | Non
     if delete or number is not None:
         assert name is not None
         if re.fullmatch(_NUMBER, name):
-            raise click.UsageError(f"{name} is a number, and no name")
+            raise click.UsageError(f"{name} is a number; a queue's name must not be one")
         Queue().convert(name, None, click.get_current_context())
         with agent(socket) as client:
             numbers = {one.name: one.number for one in client.ask(QueuesQuery(), QueuesInfo).queues}

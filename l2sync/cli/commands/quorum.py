@@ -21,16 +21,16 @@ from .quorum_recovery import backup, recover, restore
 _MIN_RECOVERED_INDEX = 1 << 32
 """A recovery continues the log beyond this index, which is then no count of entries."""
 _LESS = (
-    "This group promises less than a quorum of l2sync:",
-    "- A change that was answered can be lost, above all when a master ends.",
-    "- No member stores anything. If all of them end, everything is gone.",
+    "This group has weaker guarantees than a quorum of l2sync:",
+    "- An acknowledged change can be lost, above all when the master stops.",
+    "- No member stores anything. If all of them stop, everything is gone.",
     "- A change may be made twice. What this host shows may lack the last change.",
 )
 
 
 @click.group()
 def quorum() -> None:
-    """Have a majority decide who holds a lock, who leads, and what a setting is.
+    """Manage the quorum: the hosts that vote on locks, workloads, queues and settings.
 
     Start the quorum on one host, and add two others, or four. It goes on as long as more than half of its members reach
     each other. With three members, one may fail. With two, none may.
@@ -43,7 +43,7 @@ quorum.add_command(restore)
 
 
 @quorum.command()
-@click.option("--anyway", is_flag=True, help="Start it although a node that may be in another one is away or silent.")
+@click.option("--anyway", is_flag=True, help="Start it even if a host that is away or silent may be in another quorum.")
 @socket_option
 def start(anyway: bool, socket: Path | None) -> None:
     """Start a quorum with this host as its only member. Do this on one host of a cluster.
@@ -63,7 +63,7 @@ def start(anyway: bool, socket: Path | None) -> None:
 @click.argument("nodes", metavar="NODE...", nargs=-1, required=True)
 @socket_option
 def add(nodes: Sequence[str], socket: Path | None) -> None:
-    """Make the nodes named NODE members. Their agents must be running.
+    """Add the hosts NODE to the quorum. Their agents must be running.
 
     A member that is not on this segment is named by its URL, such as http://10.0.0.9:10000, and reached through
     `l2sync gate`.
@@ -84,7 +84,7 @@ def add(nodes: Sequence[str], socket: Path | None) -> None:
 @if_exists_option
 @socket_option
 def remove(nodes: Sequence[str], if_exists: bool, socket: Path | None) -> None:
-    """Remove the nodes named NODE from the members.
+    """Remove the hosts NODE from the quorum.
 
     That is refused if the remaining members that are here would be no majority.
     """
@@ -99,7 +99,7 @@ def remove(nodes: Sequence[str], if_exists: bool, socket: Path | None) -> None:
 
 
 @quorum.command()
-@click.option("--json", "as_json", is_flag=True, help="All of it as JSON.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @group_options
 @socket_option
 @click.pass_context
@@ -168,7 +168,7 @@ def _lines(info: QuorumInfo) -> Iterator[str]:
         yield f"MAJORITY: {here} of {len(info.members)} members are here, and {info.needed} are needed"
         if info.problem:
             yield info.problem
-    master = f"master {info.master}, elected" if info.master else "no master is heard; the last one was elected"
+    master = f"master {info.master}, elected" if info.master else "no master answers; the last one was elected"
     entries = "entry" if info.decided == 1 else "entries"
     is_count = info.decided < _MIN_RECOVERED_INDEX
     log = f"{info.decided:,} {entries} in the log" if is_count else f"the log is at index {info.decided}"

@@ -35,7 +35,7 @@ _wait = click.option(
     default=DEFAULT_RECOVERY_WAIT_S,
     show_default=True,
     metavar="TIME",
-    help="First wait this long for leases that this host knows nothing of: the longest --ttl in use.",
+    help="First wait this long for locks unknown to this host to expire: the longest --ttl in use.",
 )
 _WARNING = (
     "make sure that the members that are away have stopped: if they run where this host can't reach them, there will "

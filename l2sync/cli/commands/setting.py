@@ -29,7 +29,7 @@ _AGAIN_S = 1.0
 _WATCH_S = 30.0
 """A watch asks again after this time, also if nothing has changed."""
 
-_json = click.option("--json", "as_json", is_flag=True, help="As JSON, with the version.")
+_json = click.option("--json", "as_json", is_flag=True, help="Print JSON, with the version.")
 _if = click.option(
     "--if",
     "version",
@@ -148,7 +148,7 @@ def unset(group: GroupClient | None, name: str, version: int | None, as_json: bo
 def _without_versions(asked: bool) -> None:
     """Refuse options that need versions."""
     if asked:
-        raise Failure("a group of other programs has no versions: leave out --if and --json", Code.USAGE)
+        raise Failure("with --group, settings have no versions: leave out --if and --json", Code.USAGE)
 
 
 def _change(client: Client, query: SetSettingQuery, as_json: bool, is_wanted: Callable[[SettingInfo], bool]) -> None:
@@ -194,7 +194,7 @@ def watch(group: GroupClient | None, prefix: str, as_json: bool, socket: Path | 
     Of several changes of one setting in quick succession, only the last may be printed.
     """
     if group:
-        raise Failure("a group of other programs can't be watched", Code.USAGE)
+        raise Failure("with --group, settings can't be watched; use l2sync setting list", Code.USAGE)
     with contextlib.suppress(KeyboardInterrupt):
         known: dict[str, SettingInfo] = {}
         for found in _states(prefix, socket):

@@ -69,12 +69,12 @@ _DECLARED_FIELDS = (
 )
 """What `add` sets, and `start`, `stop` and `move` leave alone."""
 
-_no_wait = click.option("--no-wait", is_flag=True, help="Do not wait until that is done.")
+_no_wait = click.option("--no-wait", is_flag=True, help="Return at once, without waiting for the result.")
 
 
 @click.group()
 def workload() -> None:
-    """Have programs run on one host of the cluster at a time, also when a host fails.
+    """Run programs on one host of the cluster at a time, with fail-over to another.
 
     They need a quorum (see l2sync quorum), and hosts that run them (see l2sync service enable workloads).
     \f
@@ -88,7 +88,7 @@ workload.add_command(launch)
 
 
 @workload.command("list")
-@click.option("--json", "as_json", is_flag=True, help="As JSON, with all that is known.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON, with all details.")
 @stale_option
 @socket_option
 def list_(as_json: bool, stale: bool, socket: Path | None) -> None:
@@ -106,10 +106,10 @@ def list_(as_json: bool, stale: bool, socket: Path | None) -> None:
 
 @workload.command(cls=Wrapper)
 @click.argument("name")
-@click.option("--tree", default="", metavar="T", help="The tree it works on, which then has to be in sync.")
-@click.option("--host", default="", metavar="NODE", help="The host that should run it, if that can.")
-@click.option("--cpu", type=NumberRange(0, 1024), default=0, metavar="N", help="The most processors it may use.")
-@click.option("--memory", type=Size(), default=0, metavar="SIZE", help="The most memory it may use, such as 2G.")
+@click.option("--tree", default="", metavar="T", help="The tree it works on. It starts only where that is in sync.")
+@click.option("--host", default="", metavar="NODE", help="The preferred host.")
+@click.option("--cpu", type=NumberRange(0, 1024), default=0, metavar="N", help="Limit it to this many CPUs.")
+@click.option("--memory", type=Size(), default=0, metavar="SIZE", help="Limit its memory, such as 2G.")
 @click.option(
     "--engine",
     type=choice(["process", "systemd", "libvirt"]),
@@ -171,7 +171,7 @@ def add(ctx: click.Context, /, name: str, stopped: bool, no_wait: bool, socket: 
     if (old := _ask(socket, lambda store: _declare(store, new))) is not None:
         _report(socket, name, old.wanted, no_wait)
         elsewhere = f"; for another host: l2sync workload move {name} {new.host}" * (new.host not in ("", old.host))
-        say_unchanged(f"{name} is declared, and to be {old.wanted}{elsewhere}")
+        say_unchanged(f"{name} is declared, and set to {old.wanted}{elsewhere}")
         return
     _report(socket, name, "stopped" if stopped else "running", no_wait, is_new=is_command_unit(new))
 
@@ -198,12 +198,12 @@ async def _declare(store: WorkloadStore, new: Workload) -> Workload | None:
 
 @workload.command()
 @click.argument("name")
-@click.option("--host", default="", metavar="NODE", help="The host that should run it, if that can.")
+@click.option("--host", default="", metavar="NODE", help="The preferred host.")
 @click.option("--force", is_flag=True, help="Let NODE start it from its tree as it is. The last changes may be lost.")
 @_no_wait
 @socket_option
 def start(name: str, host: str, force: bool, no_wait: bool, socket: Path | None) -> None:
-    """Have the workload NAME run."""
+    """Start the workload NAME."""
     if force and not host:
         raise click.UsageError("--force needs --host: name the host whose tree is to be used")
     old = _ask(socket, lambda store: store.get(name))
@@ -212,7 +212,7 @@ def start(name: str, host: str, force: bool, no_wait: bool, socket: Path | None)
         _ask(socket, lambda store: store.start(name, host, force))
     _report(socket, name, "running", no_wait)
     if is_wanted:
-        say_unchanged(f"{name} is to be running")
+        say_unchanged(f"{name} is set to running")
 
 
 @workload.command()
@@ -220,14 +220,14 @@ def start(name: str, host: str, force: bool, no_wait: bool, socket: Path | None)
 @_no_wait
 @socket_option
 def stop(name: str, no_wait: bool, socket: Path | None) -> None:
-    """Have the workload NAME end, and stay so."""
+    """Stop the workload NAME, until `l2sync workload start`."""
     before = _find(socket, name)
     is_wanted = before is not None and before.workload.wanted == "stopped"
     if not is_wanted:
         _ask(socket, lambda store: store.stop(name))
     _report(socket, name, "stopped", no_wait, before=before)
     if is_wanted:
-        say_unchanged(f"{name} is to be stopped")
+        say_unchanged(f"{name} is set to stopped")
 
 
 @workload.command()
@@ -235,7 +235,7 @@ def stop(name: str, no_wait: bool, socket: Path | None) -> None:
 @_no_wait
 @socket_option
 def restart(name: str, no_wait: bool, socket: Path | None) -> None:
-    """Have the workload NAME end, and start anew."""
+    """Restart the workload NAME."""
     before = _find(socket, name)
     _ask(socket, lambda store: store.restart(name))
     _report(socket, name, "running", no_wait, before=before)
@@ -247,7 +247,7 @@ def restart(name: str, no_wait: bool, socket: Path | None) -> None:
 @_no_wait
 @socket_option
 def move(name: str, node: str, no_wait: bool, socket: Path | None) -> None:
-    """Have the workload NAME end, and start on the host NODE."""
+    """Stop the workload NAME, and start it on the host NODE."""
     before = _find(socket, name)
     _ask(socket, lambda store: store.move(name, node))
     _report(socket, name, "running", no_wait, node, before)
@@ -308,10 +308,10 @@ def remove(name: str, if_exists: bool, socket: Path | None) -> None:
 @workload.command()
 @click.argument("name")
 @click.option("--config", type=FILE, default=DEFAULT_CONFIG, metavar="F", help="The configuration of this host's gate.")
-@click.option("--host", default="", metavar="NODE", help="Print only what it has written on this host.")
+@click.option("--host", default="", metavar="NODE", help="Print only its output on this host.")
 @socket_option
 def logs(name: str, config: Path, host: str, socket: Path | None) -> None:
-    """Print what the workload NAME has written last, here and on the host that has run it last."""
+    """Print the latest output of the workload NAME, from this host and the one that ran it last."""
     if not host:
         try:
             path = f"/l2sync/v1/workloads/{quote(name, safe='')}/logs"
@@ -342,7 +342,7 @@ def _fetch_log(socket: Path, name: str, host: str) -> str:
     async def fetch(store: WorkloadStore) -> str:
         await store.get(name)
         if not (source := host or (await store.last_run(name)).host):
-            raise Failure(f"{name} has written nothing: it has not run yet")
+            raise Failure(f"{name} has no output: it has not run yet")
         return await fetch_log(TrioClient(socket, interactive=True), name, source)
 
     return _ask(socket, fetch)
@@ -359,7 +359,7 @@ def guard(ctx: click.Context) -> None:
     try:
         order = json_decoder(StartOrder)(line)
     except msgspec.DecodeError:
-        raise Failure("the gate has not told what to run: only the gate can start this unit") from None
+        raise Failure("the gate has sent no command: only the gate can start this unit") from None
     os.environ |= {"L2SYNC_TOKEN": str(order.token), "L2SYNC_WORKLOAD": order.name}
     words = command_line("l2sync.workloads.guard", "0", "0", order.directory, *wrapped(ctx))
     os.execv(sys.executable, words)
@@ -431,7 +431,7 @@ def _report(
             raise Failure(f"{name} was removed meanwhile")
         if (started and (found.state != state or found.restarts > started.restarts)) or (is_new and found.restarts):
             output = f"on {(started or found).host}, l2sync workload logs {name} shows its output"
-            raise Failure(f"{name} was started, but does not last: {found.why or found.state}; {output}")
+            raise Failure(f"{name} was started, but did not keep running: {found.why or found.state}; {output}")
         if found.state == state:
             if node not in ("", found.host):
                 raise Failure(f"{name} still runs on {found.host}: {found.why or f'{node} has not started it'}")

@@ -130,7 +130,7 @@ def _read_export() -> tuple[KeyFile, str]:
             raise Failure(f"the input is not the whole output of l2sync key export; {remedy}")
         return parse_key_file(text), last_line
     except (ValueError, LocalError) as error:
-        raise Failure(f"the input is no export of keys ({error}); {remedy}") from None
+        raise Failure(f"the input is not an export of keys ({error}); {remedy}") from None
 
 
 @key.command()

@@ -71,7 +71,7 @@ def _readings(word: str) -> Iterator[object]:
     if (value := _literal(word)) is not None:
         yield value
     elif word.startswith(('["', "['", "{")) or (word.startswith("[") and word.endswith("]") and "," in word):
-        raise Failure(f"{word} is no valid list or table; give a list's items as separate arguments", Code.USAGE)
+        raise Failure(f"{word} is not a valid list or table; give a list's items as separate arguments", Code.USAGE)
     yield word
     if word.lower() in _BOOLEANS:
         yield _BOOLEANS[word.lower()]

@@ -29,7 +29,7 @@ def compare_hosts(agent: LocalAgent, tree: TreeSection, key: str, added: Sequenc
     if added:
         patterns = {item for item in added if not item.startswith("#")}
         differing = [host for host, old in values.items() if isinstance(old, tuple) and not patterns.issubset(old)]
-        lines = [f"{key} lacks that on {some_names(differing)}"] if differing else []
+        lines = [f"{key} lacks these patterns on {some_names(differing)}"] if differing else []
     else:
         found_differences = differences(tree, key, values)
         differing = [host for difference in found_differences for host in difference.nodes]

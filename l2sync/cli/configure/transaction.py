@@ -119,7 +119,7 @@ class Transaction:
         if before is not None:
             after = self.agent.wait_until(lambda now: now.attendance.here >= before.attendance.here, REJOIN_S)
             if after is not None and before.attendance.here and not after.attendance.here:
-                say("warning: this host no longer hears any other; see l2sync status", err=True)
+                say("warning: this host no longer reaches any other host; see l2sync status", err=True)
         for fault in _added(warnings, _all_faults(new)):
             say(f"warning: {fault}", err=True)
         return notes + self._reload_gate(new, text)

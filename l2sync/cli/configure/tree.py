@@ -45,8 +45,8 @@ def tree() -> None:
 @click.option(
     "--exclude", multiple=True, metavar="PATTERN", help="Paths that this host does not store. May be repeated."
 )
-@click.option("--privileged", is_flag=True, help="Accept files of root and set-id programs, whoever owns PATH.")
-@click.option("--set", "pairs", multiple=True, metavar="KEY=VALUE", help="A further key of [[tree]]. May be repeated.")
+@click.option("--privileged", is_flag=True, help="Accept root's files and set-id programs, whoever owns PATH.")
+@click.option("--set", "pairs", multiple=True, metavar="KEY=VALUE", help="Another key of [[tree]]. May be repeated.")
 @click.option("--all", "all_paths", is_flag=True, help="List all paths in the preview.")
 @yes_option
 @dry_run_option
@@ -139,7 +139,9 @@ def _settings(pairs: list[str], exclude: tuple[str, ...]) -> dict[str, Any]:
     for pair in dict.fromkeys(pairs):
         key, found, word = pair.partition("=")
         if not found or key in ("name", "path") or (key == "exclude" and exclude):
-            raise click.UsageError(f"--set {pair} is not KEY=VALUE of a further key, such as direction=receive")
+            raise click.UsageError(
+                f"--set {pair} must be KEY=VALUE with a key that no other argument sets, such as direction=receive"
+            )
         words.setdefault(key, []).append(word)
     settings = {key: parse_value(find_field(fields, key), given) for key, given in words.items()}
     return settings | ({"exclude": list(exclude)} if exclude else {})

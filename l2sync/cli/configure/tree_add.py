@@ -170,7 +170,7 @@ def _plan_lines(tree: TreeSection, settings: Mapping[str, Any], cluster: Cluster
         yield f"Of {source.node}'s settings, only owners and conflicts are known ({reason})."
         yield "Compare the others, such as ignore, with its file, and set them with --set or l2sync config set."
     if withheld := {key: value for key, value in cluster.withheld(tree).items() if value is not None}:
-        yield f"Not taken from {source.node}, since each host decides on its rights and guards. To have the same here:"
+        yield f"Not taken from {source.node}, since each host sets its own rights and limits. To have the same here:"
         yield from (f"    {set_command(tree.name, key, value)}" for key, value in withheld.items())
 
 
@@ -256,7 +256,7 @@ def _report(change: Transaction, tree: TreeSection, cluster: ClusterTree) -> Non
     if not cluster.may_exist:
         say(f"On each other host, run: {shlex.join(['l2sync', 'tree', 'add', tree.name, tree.path])}")
     elif not has_member:
-        say(f"{tree.name} sends nothing until it has met a host that syncs it.")
+        say(f"{tree.name} sends nothing until another host with this tree is online.")
         say(f"If it is a new tree, run this on the host that has the right files: l2sync approve {tree.name}")
     elif status is not None and is_settled(status):
         say(f"{tree.name} is in sync")

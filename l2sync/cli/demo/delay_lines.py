@@ -41,7 +41,7 @@ class DelayLines:
         assert self.process.stdout is not None
         if self.process.stdout.readline() != "ready\n":
             self.close()
-            raise OSError("the lines can't be made: the reason is above")
+            raise OSError("the links between the segments can't be created: the reason is above")
 
     def set(self, line: int, end: int, *, delay: float, loss: float) -> None:
         """Change what a line does from now on with packets that enter at this end (0 or 1). ``loss`` 1: it is cut."""

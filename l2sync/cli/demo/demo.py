@@ -66,7 +66,7 @@ _TUN = "/dev/net/tun"
 def demo(nodes: int, tree: Path | None, segments: int, web: bool, port: int | None, keep: bool, remove: bool) -> None:
     """Show l2sync at work on this machine. Needs no root.
 
-    Agents run in network namespaces of their own. One of them gets a copy of a directory. Several nodes edit it, and
+    Agents run in network namespaces of their own. One of them gets a copy of a directory. Several hosts edit it, and
     one is killed and returns. At the end, the trees are compared. Everything is removed afterwards, also after Ctrl-C.
 
     With several segments, it shows how gates join them, and what happens when a bridge fails.

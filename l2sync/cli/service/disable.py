@@ -52,7 +52,9 @@ def gate() -> None:
                 lost.append("workloads")
                 _announce(_running_here(config) if is_active(GATE) else [])
             lost += ["the bridge to other segments"] * bool(config.cluster.segment)
-            lost += ["the way to a witness or other members over HTTP"] * bool(settings.token_file or settings.foreign)
+            lost += ["the connection to a witness or other members over HTTP"] * bool(
+                settings.token_file or settings.foreign
+            )
         changed = [disable_unit(GATE_SOCKET), disable_unit(GATE)]
         set_libvirt_group(False)
         if config is not None and settings is not None and settings.workloads:
@@ -68,7 +70,7 @@ def gate() -> None:
     "--engine", "engines", type=ENGINE, multiple=True, help="An engine to disallow; may be repeated. Default: all."
 )
 def workloads(engines: Sequence[str]) -> None:
-    """Run no more workloads on this host. The gate goes on.
+    """Run no more workloads on this host. The gate keeps running.
 
     Those that run here are stopped in order, and other hosts take them over.
     \f

@@ -63,7 +63,7 @@ def main() -> None:
             say(f"l2sync: {line}")
     except OSError as error:
         reason = f"{error.filename}: {error.strerror}"
-        sys.exit(f"l2sync: the earlier installation can't be removed: {reason}. Mend that, and run: apt -f install")
+        sys.exit(f"l2sync: the earlier installation can't be removed: {reason}. Correct that, and run: apt -f install")
 
 
 if __name__ == "__main__":

@@ -31,11 +31,11 @@ from .udp_checks import socket_unit_faults
 
 @click.command()
 @click.option("--config", type=FILE, default=DEFAULT_CONFIG, show_default=True, metavar="F", help="The configuration.")
-@click.option("--json", "as_json", is_flag=True, help="Print faults, warnings and trees as JSON.")
+@click.option("--json", "as_json", is_flag=True, help="Print errors, warnings and trees as JSON.")
 def check(config: Path, as_json: bool) -> None:
     """Check the configuration, the key, the network interface, capabilities and trees.
 
-    The command names all faults, and what to do about them.
+    The command names all errors, and what to do about them.
     \f
     Faults of the gate are warnings, since the agent runs without it: its settings, its token and TLS files, and, if
     its service is enabled, whether its user can read them and use the control socket.
@@ -68,7 +68,7 @@ def check(config: Path, as_json: bool) -> None:
             for hook in load_hooks(config)[1]:
                 say(f"  hook {hook.name}: runs as {hook.user} after {', '.join(hook.on)}")
         except ConfigError:  # which is a warning already
-            say("  no hook can be started before its fault is mended")
+            say("  no hook runs until the error in [[hook]] above is corrected")
 
 
 def _looked_at(file: Path, with_socket_unit: bool = True) -> tuple[Config | None, Sequence[Fault]]:

@@ -134,7 +134,7 @@ def with_value(text: str, name: str, value: Value | None, file: str) -> str:
                 if _pruned(parse_toml(edited := candidate(), file)) == _pruned(expected):
                     return edited
     remedy = f"{'remove it' if value is None else f'set {assignment(name, value)}'} yourself, and repeat the command"
-    raise ConfigError([Fault(file, name, "it can't be set in this file's notation", remedy)])
+    raise ConfigError([Fault(file, name, "l2sync can't edit this key the way the file writes it", remedy)])
 
 
 def with_tree(text: str, table: str, file: str) -> str:
@@ -161,7 +161,7 @@ def without_tables(text: str, array: str, key: str, value: str, file: str) -> st
 
 def _inline_array(file: str, array: str) -> ConfigError:
     remedy = f"write each of its tables as [[{array}]], and repeat the command"
-    return ConfigError([Fault(file, array, "it can't be changed in this file's notation", remedy)])
+    return ConfigError([Fault(file, array, "l2sync can't edit these tables the way the file writes them", remedy)])
 
 
 def _terminated(text: str) -> str:

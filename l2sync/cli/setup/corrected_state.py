@@ -39,7 +39,9 @@ def corrected_state(old: Config, new: Config, stop_service: bool) -> Iterator[No
             if moves := [move for move in _moves(old, new) if move[0].exists()]:
                 with only_agent(state_dir, old.file):
                     if has_met_others(old):
-                        raise Failure("this host has met another one just now, so its names and paths stay")
+                        raise Failure(
+                            "this host has just reached another one; to change names or paths now, use l2sync config"
+                        )
                     for source, target in moves:
                         undo.callback(source.rename(target).rename, source)
             mark_invited(file, joining)

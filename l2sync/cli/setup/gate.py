@@ -40,7 +40,7 @@ _WAIT_INTERVAL_S = 0.5
 @click.option("--wait", is_flag=True, help="If no agent runs yet, wait for it, as the systemd service does.")
 @socket_option
 def gate(config: Path, wait: bool, socket: Path | None) -> None:
-    """Run the gate in the foreground: HTTP for the agent, which has no IP socket itself.
+    """Run the gate in the foreground: the server of the web UI, the HTTP API and metrics.
 
     Through it, browsers and other programs reach the agent, and the quorum reaches members at URLs. It needs no rights
     but those to the agent's control socket, so run it as a user of its own. SIGTERM or Ctrl-C ends it. SIGHUP reloads

@@ -57,7 +57,7 @@ ProtectHome={homes}
     help="The file to write; - is standard output.",
 )
 def harden(config: Path, output: Path) -> None:
-    """Write a systemd drop-in by which the service may write only to the trees of the configuration.
+    """Write a systemd drop-in that lets the service write only to the configured trees.
 
     `l2sync tree` and `l2sync config` keep it up to date. Run this command again after you have edited a tree's path;
     `l2sync check` reminds you of it. The drop-in takes effect when the agent is restarted: systemctl daemon-reload &&

@@ -151,7 +151,9 @@ def _start_faults(config: Config) -> Iterator[Fault]:
     yield from _errors_of(partial(read_keys, Path(config.cluster.key_file)), partial(control_group_id, config))
     socket = config.node.control_socket
     if os.path.exists(socket) and not Path(socket).is_socket():
-        yield Fault(config.file, "node.control_socket", f"{socket} is no socket", "set another path, or move that file")
+        yield Fault(
+            config.file, "node.control_socket", f"{socket} is not a socket", "set another path, or move that file"
+        )
 
 
 def _state_faults(config: Config) -> Iterator[Fault]:
@@ -222,7 +224,7 @@ def _owner_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault
             remedy = f"chown root: {typed} && chmod go-w {typed}, and give the user a directory below it"
             if tree.privileged is None:
                 command = f"l2sync config set tree.{tree.name}.privileged true"
-                remedy += f"; to take files of root from other hosts, also run {command}"
+                remedy += f"; to accept root's files from other hosts, also run {command}"
         else:
             what = f"{who} can rename entries of {place}, and so replace {root}; the tree is paused if that happens"
             remedy = "move the tree to a place where only root can write to the directories above it"

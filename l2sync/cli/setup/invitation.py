@@ -127,7 +127,7 @@ def parse_invitation(data: bytes) -> Invitation:
     try:
         text = plain_spaces(decode_text(data))
     except ValueError:
-        raise InvitationError(f"it is no text; {_AGAIN}") from None
+        raise InvitationError(f"it is not text; {_AGAIN}") from None
     if not text.strip():
         raise InvitationError("it is empty; did ssh, or l2sync invite on the other host, fail?")
     text = re.sub(r"[\s>]+", "", text)  # ">" quotes lines in mail

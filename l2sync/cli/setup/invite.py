@@ -108,7 +108,7 @@ def _invited_udp(config: Config, addresses: Sequence[str]) -> InvitedUdp:
     cluster = config.cluster
     for address in addresses:
         if _is_local(parse_peer(address).host):
-            raise click.UsageError(f"--address {address} means something else on another host: give a routable one")
+            raise click.UsageError(f"--address {address} is loopback or link-local: give one that other hosts reach")
     own = addresses or list(own_addresses(cluster.interfaces))[:_MAX_FOUND]
     peers = [parse_peer(peer, cluster.port) for peer in (*own, *cluster.peers)]
     with suppress(OSError, ValueError, LaterFormat):

@@ -28,7 +28,9 @@ def tree_lease_faults(
             reason = probe.fault.reason(probe.unseen or _unseen(unit))
             yield Fault(config.file, key, f"{place}: {reason}", probe.fault.remedy, fatal=False)
         elif probe.as_owner and unit is not None and not _allows_setfsuid(unit):
-            reason = f"{place}: leases need CAP_SETUID and setfsuid here, which the service lacks: {WITHOUT_LEASES}"
+            reason = (
+                f"{place}: can't detect open files, since the service lacks CAP_SETUID or setfsuid: {WITHOUT_LEASES}"
+            )
             yield Fault(config.file, key, reason, SETUID_REMEDY, fatal=False)
 
 

@@ -30,15 +30,15 @@ _MODE = 0o644
 """Everybody may read the file, because nobody can guess a token from its hash. So the gate can, too."""
 
 _config = click.option(
-    "--config", type=FILE, default=DEFAULT_CONFIG, metavar="F", help="The configuration, whose section [gate] counts."
+    "--config", type=FILE, default=DEFAULT_CONFIG, metavar="F", help="The configuration with the section [gate]."
 )
 
 
 @click.group()
 def token() -> None:
-    """Make and remove tokens, with which people and programs reach this host's gate from elsewhere.
+    """Make and remove tokens for remote access to this host's web UI and HTTP API.
 
-    On this host, nobody needs one: who may use the agent's control socket may use the gate.
+    On this host, root and the members of control_group need none.
     \f
     A token is valid on the host where it was made. For other hosts, copy `/etc/l2sync/tokens`.
     """
@@ -62,7 +62,7 @@ def add(name: str, role: RoleName, config: Path) -> None:
     from l2sync.gate.http.tokens import new_token
 
     if not name.isprintable() or not 0 < len(name.strip()) <= _LONGEST_NAME:
-        raise Failure(f"{name!r} is no name: use 1 to {_LONGEST_NAME} printable characters", Code.USAGE)
+        raise Failure(f"{name!r} is not a valid name: use 1 to {_LONGEST_NAME} printable characters", Code.USAGE)
     with _changing(_file(config)) as tokens:
         if name in tokens:
             state = (

@@ -101,7 +101,7 @@ def _adopt(root: int, path: str, attributes: RootAttributes, is_empty: bool) -> 
         if not is_empty and (found := who_changes(os.path.dirname(path), before.st_uid)):
             commands = f"chown -h {owner[0]}:{owner[1]} {quote(path)} && chmod {attributes.mode:05o} {quote(path)}"
             raise Failure(
-                f"{path} has files, and keeps its owner and mode, since {found[0]} can have put it there; "
+                f"{path} has files, and keeps its owner and mode, since {found[0]} may have put it there; "
                 f"if it is the right directory, run {commands}, and repeat this command"
             )
         os.fchmod(root, before.st_mode & attributes.mode)  # the new group must not get the old one's rights meanwhile

@@ -17,7 +17,7 @@ from l2sync.cli.base.output import say
 @click.command()
 @socket_option
 def version(socket: Path | None) -> None:
-    """Show the installed version, and the version of the running agent if it is another.
+    """Show the installed version, and that of the running agent if it differs.
 
     It also shows the data path of each: "compiled", or the slower "python" if the C module is missing.
     \f

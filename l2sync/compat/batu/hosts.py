@@ -84,7 +84,7 @@ class HostStore:
             except RequestFailed as error:
                 if error.code != "changed":
                     raise
-        raise RequestFailed("failed", f"{address} is changed by others all the time; try again")
+        raise RequestFailed("failed", f"{address} keeps being changed by other requests; try again")
 
 
 def _text(setting: SettingInfo) -> str:

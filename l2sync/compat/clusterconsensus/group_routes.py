@@ -39,7 +39,7 @@ def group_handler(host: GroupHost) -> GroupHandler:
         if isinstance(request, Changes):
             reply = await host.handle_request("", request)
         elif not may_send(caller, request):
-            return PlainTextResponse("this host may not speak for that member\n", 403)
+            return PlainTextResponse("the caller may not send messages for that member\n", 403)
         else:
             assert isinstance(request.message, Prepare | Accept | Start)
             # clusterconsensus names the sender only in prepare and start.

@@ -54,7 +54,7 @@ def consensus_routes(handle_quorum: QuorumHandler, groups: Mapping[str, GroupHan
                 return response
             envelope = decode_request(verb, body)
             if not may_send(caller, envelope):
-                return PlainTextResponse("this host may not speak for that member\n", 403)
+                return PlainTextResponse("the caller may not send messages for that member\n", 403)
             reply = await handle_quorum(cluster, envelope)
         except BadRequest as error:
             return _json(error.body, error.status)

@@ -164,8 +164,8 @@ class HttpTransport:
 
 _STATUS_REASONS = {
     401: "it does not know this host: both need the same token, or certificates of the same CA",
-    403: "it does not believe this host",
-    404: "it is in no cluster named {}",
+    403: "it denies this host access: check its token and its settings under [gate]",
+    404: "it is not in the cluster {}",
 }
 
 

@@ -41,7 +41,7 @@ class BodyLimit:
             length += size
             self._held += size
             if length > most or self._held > most_held:
-                raise HTTPException(413, "the request is too large, or there are too many\n")
+                raise HTTPException(413, "the request is too large, or too many large ones are in progress\n")
             return message
 
         def release() -> None:

@@ -75,7 +75,7 @@ async def _refused(request: Request, error: HTTPException) -> Response:
 async def _failed(request: Request, error: Exception) -> Response:
     """Log an error in a route. The server would answer it without a word in the log."""
     structlog.get_logger().error("request_failed", path=request.scope["path"], reason=str(error), exc_info=error)
-    return problem(500, "internal_error", "an error in the service, see its log")
+    return problem(500, "internal_error", "internal error; see the service's log")
 
 
 def open_sockets(settings: HttpSettings) -> list[socket.socket]:

@@ -71,7 +71,7 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     def faults(self) -> Iterator[tuple[str, str]]:
         """What can't work, each with its key."""
         if bool(self.certificate) != bool(self.key):
-            yield ("key" if self.certificate else "certificate"), "it is missing, and the other one of the two is set"
+            yield ("key" if self.certificate else "certificate"), "it is missing; certificate and key must both be set"
         if self.ca and not self.certificate:
             yield "certificate", "it is missing, and ca needs it"
         if not self.listen:
@@ -83,12 +83,12 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
                 yield "listen", str(error)
         for url in self.foreign:
             if not is_url(url) or not is_ip(urlsplit(url).hostname):
-                yield "foreign", f"{url} is no URL with an IP address"
+                yield "foreign", f"{url} is not a URL with an IP address"
         for origin in self.origins:
             if not is_url(origin.lower()):
                 yield (
                     "origins",
-                    f"{origin} is no site as browsers name it: without a path, and without a slash at the end",
+                    f"{origin} is not an origin: leave out the path, and the slash at the end",
                 )
 
     def files(self) -> dict[str, str]:
@@ -105,7 +105,7 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
         elif not token.isascii() or not token.isprintable():
             reason = "it has a character that is not printable ASCII"
         elif len(token) < _LEAST_TOKEN:
-            reason = f"a token has {_LEAST_TOKEN} letters and digits at least"
+            reason = f"a token needs at least {_LEAST_TOKEN} letters and digits"
         else:
             return token
         remedy = f"copy it from another host, or make one for all with: openssl rand -hex 32 >{quote(self.token_file)}"
@@ -141,7 +141,7 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
             try:
                 context.load_cert_chain(self.certificate, self.key, self._refuse_passphrase)
             except OSError as error:
-                reason = f"it is no usable private key for {self.certificate} ({_tls_reason(error)})"
+                reason = f"it is not a usable private key for {self.certificate} ({_tls_reason(error)})"
                 raise SettingsFileError("key", self.key, reason, "give the certificate's own key, as PEM") from None
         return context
 
@@ -172,7 +172,7 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
             if (host := _host_name(name)) != name.lower():
                 yield "names", f"{name!r} counts as {host!r}, since only the host name is compared"
         for key, values in (("names", self.names), ("origins", self.origins)):
-            yield from ((key, f"{one!r} matches nothing, since * is no wildcard") for one in values if "*" in one)
+            yield from ((key, f"{one!r} matches nothing, since * is not a wildcard") for one in values if "*" in one)
 
     def objection(self, url: str) -> str | None:
         """Why no message of ours may go to this URL; None: it may."""
@@ -182,7 +182,7 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
             return None if url.startswith("https:") else "ca is set, so the gate sends to https:// URLs only"
         if self.token_file:
             return None
-        return f"the gate sends it nothing, because neither could know the other: {_HOW}"
+        return f"the gate can't authenticate to it, and sends it nothing: {_HOW}"
 
 
 class GateSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -250,7 +250,7 @@ class GateSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_field
                 yield "groups", f"{name!r} can't be a group's name, which is part of a path"
         for url in self.members.values():
             if not is_url(url):
-                yield "members", f"{url} is no URL of a host"
+                yield "members", f"{url} is not the URL of a host"
 
 
 def _trusting(key: str, file: str) -> ssl.SSLContext:

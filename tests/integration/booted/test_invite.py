@@ -26,7 +26,7 @@ def start_first(host: Machine) -> None:
     host.do(f"mv {unit} /root/unit && systemctl daemon-reload")
     fails(host, FIRST, 1, "run l2sync service install")
     host.do(f"mv /root/unit {unit} && mkdir -p /run/l2sync/control.sock")
-    fails(host, FIRST, 1, "is no socket")
+    fails(host, FIRST, 1, "is not a socket")
     host.do("rmdir /run/l2sync/control.sock")
     assert "l2sync invite | l2sync init --invite - --start" in host.do(FIRST)
     host.do("systemctl is-enabled l2sync")

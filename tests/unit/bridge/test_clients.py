@@ -92,7 +92,7 @@ async def test_the_keys_end_with_their_cluster_key(links: Links) -> None:
     with client(links.client_listeners[0].address, keys) as one:
         assert await ask(one, cmd="state") == {}
         links.update_keys(info("web1", keys=[KEY]))
-        assert "no longer in force" in (await ask(one, cmd="state"))["error"]
+        assert "no longer valid" in (await ask(one, cmd="state"))["error"]
 
 
 async def test_too_many_requests_at_a_time_get_an_error(nursery: trio.Nursery) -> None:

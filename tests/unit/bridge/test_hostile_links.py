@@ -111,7 +111,7 @@ async def test_no_address_is_called_that_is_no_ip_address(nursery: trio.Nursery)
     await start(nursery, one)
     one.links.connect_to([HostRecord("evil", "rack9", ("localhost:1",))])
     await until(one.links.problems)
-    assert one.links.problems() == ["localhost:1 is no IP address with a port"]
+    assert one.links.problems() == ["localhost:1 is not an IP address with a port"]
 
 
 async def test_a_gate_that_gets_no_socket_goes_on(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,10 +14,10 @@ from tests.rig.full_config import FULL_CONFIG
 @pytest.mark.parametrize(
     ("settings", "key", "reason"),
     [
-        (OverlaySettings(listen=("web1:5557",)), "listen", "web1:5557 is no IP address with a port"),
-        (OverlaySettings(overlords=("10.0.0.1",)), "overlords", "no IP address with a port"),
+        (OverlaySettings(listen=("web1:5557",)), "listen", "web1:5557 is not an IP address with a port"),
+        (OverlaySettings(overlords=("10.0.0.1",)), "overlords", "not an IP address with a port"),
         (OverlaySettings(coordinator="zookeeper"), "zookeeper", "the coordinator needs it"),
-        (OverlaySettings(zookeeper_root="dimint"), "zookeeper_root", "no path"),
+        (OverlaySettings(zookeeper_root="dimint"), "zookeeper_root", "not a ZooKeeper path"),
         (OverlaySettings(zookeeper_user="u"), "zookeeper_password_file", "it is missing"),
         (OverlaySettings(max_rate="50"), "max_rate", "'50' is not a rate"),
     ],

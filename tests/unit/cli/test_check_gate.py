@@ -81,7 +81,7 @@ def test_a_weak_token_that_all_can_read_is_a_warning(tmp_path: Path, l2sync: Run
         ("certificate", "host.key", "it has no certificate"),
         ("ca", "host.key", "it has no certificate"),
         ("key", "ca.key", "key values mismatch"),
-        ("key", "host.pem", "no usable private key"),
+        ("key", "host.pem", "not a usable private key"),
     ],
 )
 def test_the_tls_file_at_fault_is_named(tmp_path: Path, key: str, wrong: str, reason: str) -> None:

@@ -121,7 +121,7 @@ def test_link_mode_and_owner_are_kept(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("text", "reason"),
-    [("[node\n", "it is not TOML"), ("gate = 1\n", "it can't be set"), ("[gate]\nlisten = []\n", "it is empty")],
+    [("[node\n", "it is not TOML"), ("gate = 1\n", "can't edit this key"), ("[gate]\nlisten = []\n", "it is empty")],
 )
 def test_a_faulty_file_is_left_alone(tmp_path: Path, text: str, reason: str) -> None:
     file = tmp_path / "l2sync.toml"

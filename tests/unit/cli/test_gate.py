@@ -30,7 +30,7 @@ def configured(tmp_path: Path, text: str) -> Path:
     [
         ('tokenfile = "x"', 'gate.tokenfile: this key is unknown; did you mean "token_file"?'),
         ('listen = "0.0.0.0:1"', "gate.listen: expected array, got str; give a list"),
-        ('listen = ["localhost"]', "gate.listen: localhost is no IP address with a port; give a list"),
+        ('listen = ["localhost"]', "gate.listen: localhost is not an IP address with a port; give a list"),
         ('ca = "/c"', "gate.certificate: it is missing, and ca needs it; give the path"),
         ('groups = ["a/b"]', "gate.groups: 'a/b' can't be a group's name"),
         ('token_file = "/none"', "/none: No such file or directory"),
@@ -99,7 +99,7 @@ def test_a_reload_takes_new_settings_and_refuses_wrong_ones(tmp_path: Path, agen
             _read_until(gate.stderr, "gate_started")
             configured(tmp_path, 'listen = ["localhost"]')
             gate.send_signal(signal.SIGHUP)
-            assert "gate.listen: localhost is no IP address" in _read_until(gate.stderr, "not_reloaded")
+            assert "gate.listen: localhost is not an IP address" in _read_until(gate.stderr, "not_reloaded")
             configured(tmp_path, 'listen = ["127.0.0.1:0", "[::1]:0"]')
             gate.send_signal(signal.SIGHUP)
             assert "http://[::1]:" in _read_until(gate.stderr, "gate_started")

@@ -45,7 +45,7 @@ def test_list_has_all_hooks_with_what_the_agent_knows(agent: FakeAgent, l2sync: 
 def test_list_without_an_agent_claims_nothing(l2sync: Run, config: Path, tmp_path: Path) -> None:
     status, out, err = l2sync("hooks", "--config", config, "--socket", tmp_path / "none", "--list")
     assert status == 0 and [line.split() for line in out.splitlines()[1:]] == [["good", "unknown"], ["bad", "unknown"]]
-    assert "what the hooks do is not known: no agent answers" in err
+    assert "the state of the hooks is unknown: no agent answers" in err
 
 
 @pytest.mark.slow

@@ -103,7 +103,7 @@ def test_status_shows_the_master_and_what_is_not_promised(gate: Gate, ask: Run) 
     assert code == 0
     assert told.startswith(f"master {THEM}, elected in instance 5\n\n{THEM}  master\n{US}  this host\n")
     assert f"{OTHER}  it can't be reached" in told
-    assert "A change that was answered can be lost" in told
+    assert "An acknowledged change can be lost" in told
     assert json.loads(ask("quorum", "status", "--json")[1])["master"] == THEM
 
 

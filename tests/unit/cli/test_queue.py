@@ -132,7 +132,10 @@ def test_a_command_is_ended_if_others_may_have_its_message(agent: FakeAgent, l2s
     agent.answer = answer
     began = time.monotonic()
     status, _, error = l2sync("queue", "recv", "7", "--lease", "600", "--", "sh", "-c", f"{renew_now}; exec sleep 60")
-    assert (status, error) == (1, "l2sync: the message is lost, and the command was ended: this message is not held\n")
+    assert (status, error) == (
+        1,
+        "l2sync: this host no longer holds the message, so the command was ended: this message is not held\n",
+    )
     assert time.monotonic() - began < 30
 
 

@@ -256,7 +256,7 @@ def test_status_says_why_there_is_no_majority(agent: FakeAgent, l2sync: Run) -> 
     agent.answer = lambda query: success(QuorumInfo("member", "web", needed=2, members=members, problem=NO_MAJORITY))
     status, out, _ = l2sync("quorum", "status")
     assert status == 3
-    assert out.startswith("NO MAJORITY: 1 of 3 members is here, and 2 are needed; away: web2, web3\nno master is heard")
+    assert out.startswith("NO MAJORITY: 1 of 3 members is here, and 2 are needed; away: web2, web3\nno master answers")
     agent.answer = lambda query: success(QuorumInfo("none", problem="this host has lost its log"))
     assert l2sync("quorum", "status")[:2] == (1, "this host is no member of a quorum\nthis host has lost its log\n")
 

@@ -285,9 +285,9 @@ def test_check_tells_of_hooks_and_of_their_faults(
     assert (status, err) == (0, "") and out.endswith("\n  hook x: runs as root after batch\n")
     file.write_text(file.read_text().replace('run = ["true"]', 'run = "true"'))
     status, out, err = l2sync("check", "--config", file)
-    assert status == 0 and "hook[1].run: it is a text, but no shell would read it; write" in err
+    assert status == 0 and "hook[1].run: it must be a list of words, since no shell runs it; write" in err
     assert "no faults that stop the agent, but see the warnings" in out
-    assert out.endswith("\n  no hook can be started before its fault is mended\n")
+    assert out.endswith("\n  no hook runs until the error in [[hook]] above is corrected\n")
 
 
 def test_check_tells_a_warning_and_goes_on(l2sync: Run, flags: list[str], monkeypatch: pytest.MonkeyPatch) -> None:

@@ -62,8 +62,8 @@ def test_names_and_roles_are_listed(run: Run) -> None:
     [
         (("add", "a", "--role", "admin"), 1, "a has a token with the role read; to replace it"),
         (("add", "b", "--role", "root"), 64, "read"),
-        (("add", "", "--role", "read"), 64, "is no name"),
-        (("add", "x\ny", "--role", "read"), 64, "is no name"),
+        (("add", "", "--role", "read"), 64, "is not a valid name"),
+        (("add", "x\ny", "--role", "read"), 64, "is not a valid name"),
         (("remove", "b"), 1, "no token has the name b"),
     ],
 )

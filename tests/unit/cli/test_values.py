@@ -150,7 +150,7 @@ def test_a_name_of_the_gate_counts_without_its_port(tmp_path: Path) -> None:
     file.write_text(f'[gate]\nnames = ["Web1:10000", "Web2", "*.example"]\ntokens = "{tmp_path}/tokens"')
     assert read_gate_settings(file).own_names() == {"web1", "web2", "*.example"}
     port, wildcard = gate_faults(file)
-    assert "counts as 'web1'" in port.reason and "no wildcard" in wildcard.reason and not port.fatal
+    assert "counts as 'web1'" in port.reason and "not a wildcard" in wildcard.reason and not port.fatal
 
 
 def test_a_tilde_in_the_configuration_is_the_home_of_its_owner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

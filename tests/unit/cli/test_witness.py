@@ -28,7 +28,7 @@ CLUSTER, LOCAL = 'cluster = "web"', 'listen = ["127.0.0.1:0"]'
         ((), 'cluster: it is missing; name the cluster as its hosts do, such as cluster = "web"'),
         (('clutser = "web"',), 'clutser: this key is unknown; did you mean "cluster"?'),
         ((CLUSTER, 'listen = "0.0.0.0:1"'), "listen: expected array, got str; give a list"),
-        ((CLUSTER,), "token_file: it is missing, and so is ca, so the witness would hear no other host"),
+        ((CLUSTER,), "token_file: it is missing, and so is ca, so the witness would refuse all hosts"),
         ((CLUSTER, 'token_file = "/none"'), "/none: No such file or directory"),
         ((CLUSTER, LOCAL, 'certificate = "/none"', 'key = "/none"'), "/none: No such file or directory"),
     ],

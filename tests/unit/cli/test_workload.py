@@ -53,7 +53,10 @@ def test_the_list_says_where_a_workload_runs(quorum: QuorumSettings, l2sync: Com
 def test_a_command_says_when_it_is_done(quorum: QuorumSettings, l2sync: Command) -> None:
     l2sync(*ADD)
     quorum.run_on("web2")
-    assert l2sync("workload", "start", "shop")[:2] == (0, "shop runs on web2\nnothing changed: shop is to be running\n")
+    assert l2sync("workload", "start", "shop")[:2] == (
+        0,
+        "shop runs on web2\nnothing changed: shop is set to running\n",
+    )
     quorum.locks = []
     assert l2sync("workload", "stop", "shop")[:2] == (0, "shop is stopped\n")
 
@@ -67,10 +70,10 @@ def test_a_workload_that_the_other_host_does_not_take_stays_with_the_reason(
     monkeypatch.setattr("time.sleep", lambda _: quorum.run_on("web1", generation=2, declined="web2"))
     # When it is to move there
     l2sync("workload", "move", "shop", "web2", "--no-wait")
-    assert "it will end when web2 is ready to go on" in l2sync("workload", "list")[1]
+    assert "it will stop when web2 is ready to take over" in l2sync("workload", "list")[1]
     status, _, error = l2sync("workload", "move", "shop", "web2")
     # Then the command fails, and the list says why, too
-    why = "web2 was to run it, but was not ready in time: that takes the tree www in sync, and l2sync service"
+    why = "web2 was to run it, but was not ready in time: it needs the tree www in sync, and l2sync service"
     assert status == 1 and f"shop still runs on web1: {why}" in error
     assert why in " ".join(l2sync("workload", "list")[1].split())
 
@@ -80,11 +83,11 @@ def test_the_list_names_the_hosts_without_which_nothing_goes_on(quorum: QuorumSe
     quorum.record(Run(host="web3", token=7, tree="www", replicas=("web3",)))
     out = " ".join(l2sync("workload", "list")[1].split())
     assert (
-        "what it wrote last is only on hosts that are away (web3); l2sync workload start shop --host NODE --force"
-        in out
+        "its latest data is only on hosts that are away (web3); to start it anyway: l2sync workload start shop"
+        " --host NODE --force" in out
     )
     refused = l2sync("workload", "move", "shop", "web2")
-    assert refused[0] == 1 and "www of web2 may lack what it wrote last, which is on web3" in refused[2]
+    assert refused[0] == 1 and "www of web2 may lack the workload's latest data, which is on web3" in refused[2]
 
 
 def test_a_workload_that_ends_by_itself_is_shown_with_the_reason(quorum: QuorumSettings, l2sync: Command) -> None:
@@ -101,7 +104,7 @@ def test_a_program_that_ends_at_once_is_no_success(
     problem = "it has ended with status 127"
     monkeypatch.setattr("time.sleep", lambda _: quorum.run_on("web2", problem=problem, restarts=1))
     status, _, error = l2sync("workload", "start", "shop")
-    assert status == 1 and f"shop was started, but does not last: {problem}" in error
+    assert status == 1 and f"shop was started, but did not keep running: {problem}" in error
     assert "on web2, l2sync workload logs shop shows its output" in error
 
 

@@ -91,8 +91,8 @@ def test_a_stale_list_needs_no_majority(
 @pytest.mark.parametrize(
     ("words", "status", "error"),
     [
-        (("drain", "web9"), 1, "there is no node web9"),
-        (("undrain", "web9"), 1, "there is no node web9"),
+        (("drain", "web9"), 1, "there is no host web9"),
+        (("undrain", "web9"), 1, "there is no host web9"),
         (("add", "a", "--health-retries", "2", "--", "true"), Code.USAGE, "need --health-check"),
         (("add", "a", "--health-check", " ", "--", "true"), 1, "a health check needs a shell command"),
         (("add", "a", "--stop-timeout", "2h", "--", "true"), Code.USAGE, "2h is more than 1h"),

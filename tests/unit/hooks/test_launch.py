@@ -136,7 +136,7 @@ async def test_a_hook_that_hangs_is_ended_with_all_its_children(place: Path) -> 
     script = f"trap '' TERM; (trap '' TERM; setsid sleep 1000) & echo $! >{place}/up; while :; do sleep 0.1; done"
     began = time.monotonic()
     outcome, _ = await run(place, script, timeout=6)  # the shell must have set its trap by then
-    assert outcome.reason == "it had not ended after 6 s" and 6 + 5 < time.monotonic() - began < 25
+    assert outcome.reason == "it timed out after 6 s" and 6 + 5 < time.monotonic() - began < 25
 
 
 # Each process lives for a moment only, and leaves its group and its session. It gives up by itself after a while.
@@ -163,7 +163,7 @@ async def test_a_hook_that_runs_away_is_caught(place: Path) -> None:
 
 async def test_a_hook_that_ends_in_time_after_all_has_not_succeeded(place: Path) -> None:
     outcome, _ = await run(place, "trap 'exit 0' TERM; while :; do sleep 0.1; done", timeout=0.5)
-    assert outcome.reason == "it had not ended after 0.5 s"
+    assert outcome.reason == "it timed out after 0.5 s"
 
 
 async def test_what_a_hook_leaves_behind_ends_with_it(place: Path) -> None:
@@ -173,7 +173,7 @@ async def test_what_a_hook_leaves_behind_ends_with_it(place: Path) -> None:
 @needs_root
 async def test_a_hook_that_stops_itself_holds_up_nobody(place: Path) -> None:
     outcome, _ = await run(place, "kill -STOP $$", user="daemon", timeout=0.5)
-    assert outcome.reason == "it had not ended after 0.5 s"
+    assert outcome.reason == "it timed out after 0.5 s"
 
 
 async def test_a_hook_whose_guard_is_killed_ends_too(place: Path) -> None:
@@ -182,7 +182,7 @@ async def test_a_hook_whose_guard_is_killed_ends_too(place: Path) -> None:
         outcome, _ = await run(place, "setsid sleep 1000 & kill -9 $PPID; sleep 1000")
     finally:
         adopt_orphans(False)
-    assert outcome.reason == f"signal {int(signal.SIGKILL)} has ended it"
+    assert outcome.reason == f"it was killed by signal {int(signal.SIGKILL)}"
 
 
 async def test_a_hook_runs_once_at_a_time_whoever_starts_it(place: Path) -> None:

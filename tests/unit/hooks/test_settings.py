@@ -59,7 +59,7 @@ def test_what_the_host_lacks_is_named(place: Path) -> None:
     (told,) = faults(place, run=str(place / "script"))
     assert f"hook[1].run: {place}/script is not executable; chmod +x {place}/script" in told
     (told,) = faults(place, run="true now")
-    assert 'write each word for itself: run = ["true", "now"]' in told
+    assert 'write each word as an item: run = ["true", "now"]' in told
 
 
 def test_faults_of_the_table_are_named(place: Path) -> None:
@@ -80,7 +80,7 @@ def test_a_program_that_others_can_change_is_named(place: Path) -> None:
     program.write_text("#!/bin/sh\n")
     program.chmod(0o777)
     (told,) = faults(place, run=str(program))
-    assert f"every user can change {program}, by {program}, and so act as {ME}" in told
+    assert f"every user can change {program} through {program}, and so act as {ME}" in told
 
 
 @pytest.mark.root

@@ -32,7 +32,7 @@ def test_a_host_that_has_the_tree_may_run_it() -> None:
         (replace(HERE, engines=frozenset()), "does not run workloads of the engine process"),
         (replace(HERE, tree_state=None), "has no tree www"),
         (replace(HERE, tree_state="syncing"), "not in sync: syncing"),
-        (replace(HERE, run=LAST), "may lack what it wrote last, which is on web2, web3"),
+        (replace(HERE, run=LAST), "may lack the workload's latest data, which is on web2, web3"),
     ],
 )
 def test_a_host_that_may_not_run_it_says_why(inputs: PlacementInput, reason: str) -> None:

@@ -35,7 +35,7 @@ def seen(state: str = "in sync", run: Run = RUN, **held: dict[str, int]) -> Plac
 @pytest.mark.parametrize("state", ["in sync", "syncing"])
 @pytest.mark.parametrize("held", [{}, {"a": 4}, {"b": 9}])
 def test_a_named_host_without_the_position_does_not_start(state: str, held: dict[str, int]) -> None:
-    assert "may lack what it wrote last, which is on web1" in start_blocker(seen(state, web2=held))
+    assert "may lack the workload's latest data, which is on web1" in start_blocker(seen(state, web2=held))
     assert start_blocker(seen(state, web2={"a": 5})) == ""
 
 
@@ -61,7 +61,7 @@ def test_ranks_and_displays_count_no_host_that_lacks_the_position() -> None:
 
 def test_a_host_without_the_tree_refers_to_one_that_knows_the_positions() -> None:
     inputs = replace(seen(web3={}), host="web3", tree_state=None)
-    assert describe(inputs, 1000).why.endswith("has what it wrote last: run l2sync workload list on web2")
+    assert describe(inputs, 1000).why.endswith("has its latest data: run l2sync workload list on web2")
 
 
 def test_a_new_index_does_not_pass_for_the_one_that_a_record_without_position_names() -> None:

@@ -51,14 +51,14 @@ async def test_a_workload_without_a_tree_may_move_to_any_host() -> None:
     assert (await store.move("shop", "web2")).host == "web2"
     await store.change("shop", lambda one: replace(one, tree="www"))
     link.run_on("web1", replicas=("web1",))
-    with pytest.raises(RequestFailed, match="may lack what it wrote last"):
+    with pytest.raises(RequestFailed, match="may lack the workload's latest data"):
         await store.move("shop", "web2")
 
 
 async def test_a_workload_stays_where_it_is_if_the_other_host_is_not_there() -> None:
     store = WorkloadStore(QuorumSettings())
     before = await store.add(replace(SHOP, tree=""))
-    with pytest.raises(RequestFailed, match="no node web9 is online"):
+    with pytest.raises(RequestFailed, match="no host web9 is online"):
         await store.move("shop", "web9")
     assert await store.get("shop") == before
 
@@ -79,10 +79,10 @@ async def test_two_workloads_cannot_run_the_same_machine_or_unit(engine: Engine)
     link = QuorumSettings()
     store = WorkloadStore(link)
     await store.add(Workload(name="shop", engine=engine, unit="win"))
-    with pytest.raises(RequestFailed, match="is what the workload shop runs already"):
+    with pytest.raises(RequestFailed, match="is already used by the workload shop"):
         await store.add(Workload(name="win", engine=engine))
     await store.add(Workload(name="other", engine=engine))
-    with pytest.raises(RequestFailed, match="is what the workload shop runs already"):
+    with pytest.raises(RequestFailed, match="is already used by the workload shop"):
         await store.change("other", lambda one: replace(one, unit="win"))
     assert (await store.stop("shop")).wanted == "stopped"
 

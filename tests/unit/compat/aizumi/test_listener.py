@@ -57,4 +57,4 @@ async def test_clients_on_this_host_need_no_tls(tmp_path: Path) -> None:
 @pytest.mark.parametrize("broker", [("8080",), ("localhost:8080",)])
 def test_a_wrong_address_is_reported(broker: tuple[str, ...]) -> None:
     ((key, reason),) = GateSettings(broker=broker).faults()
-    assert key == "broker" and f"{broker[0]} is no IP address with a port" in reason
+    assert key == "broker" and f"{broker[0]} is not an IP address with a port" in reason

@@ -134,7 +134,7 @@ async def test_the_agent_learns_why_a_member_is_not_reached(agent: FakeAgent, tm
                 unused.bind(("127.0.0.1", 0))
                 await expect(f"http://127.0.0.1:{unused.getsockname()[1]}", "it can't be reached")
             await expect(other, "it is not l2sync; if it is to be a member, name it in foreign")
-            await expect("http://10.99.99.99:1", "neither could know the other: set token_file")
+            await expect("http://10.99.99.99:1", "can't authenticate to it, and sends it nothing: set token_file")
     assert not agent.answers
 
 

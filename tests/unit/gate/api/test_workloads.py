@@ -62,4 +62,4 @@ async def test_a_workload_that_no_host_has_started_says_what_that_takes(
     await workloads.declare(ToDeclare("shop", command=("serve",), tree="nope"))
     monkeypatch.setattr("time.time", lambda: 60.0)
     (info,) = await workloads.workloads(Nothing())
-    assert "takes the tree nope, which web1 has not, and l2sync service" in info.why
+    assert "needs the tree nope, which web1 lacks, and l2sync service" in info.why

@@ -15,13 +15,13 @@ from l2sync.system.settings import SettingsError
 @pytest.mark.parametrize(
     ("settings", "key", "reason"),
     [
-        (HttpSettings(listen=("localhost",)), "listen", "localhost is no IP address with a port"),
+        (HttpSettings(listen=("localhost",)), "listen", "localhost is not an IP address with a port"),
         (HttpSettings(certificate="c"), "key", "it is missing"),
         (HttpSettings(ca="c"), "certificate", "ca needs it"),
-        (HttpSettings(foreign=("http://other:9000",)), "foreign", "no URL with an IP address"),
-        (HttpSettings(foreign=("http://10.0.0.9:9000/",)), "foreign", "no URL with an IP address"),
+        (HttpSettings(foreign=("http://other:9000",)), "foreign", "not a URL with an IP address"),
+        (HttpSettings(foreign=("http://10.0.0.9:9000/",)), "foreign", "not a URL with an IP address"),
         (HttpSettings(listen=()), "listen", "it is empty"),
-        (GateSettings(members={"web1": "http://["}), "members", "no URL of a host"),
+        (GateSettings(members={"web1": "http://["}), "members", "not the URL of a host"),
         (GateSettings(groups=("",)), "groups", "part of a path"),
         (GateSettings(groups=("a/b",)), "groups", "part of a path"),
     ],
