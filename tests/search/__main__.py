@@ -93,6 +93,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     if arguments.seeds is None:
         arguments.seeds = 200 if arguments.minutes is None else sys.maxsize
     arguments.ignore |= arguments.plant is not None and PLANTS[arguments.plant].needs_rules
+    arguments.undo |= arguments.plant is not None and PLANTS[arguments.plant].needs_undo
     if arguments.old and (arguments.partial or arguments.ignore):
         parser.error("--old goes with neither --partial nor --ignore. Run them apart.")
     if arguments.old == Release.V0_2_0.value and (arguments.udp or arguments.undo):

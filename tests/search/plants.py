@@ -26,6 +26,8 @@ class Plant(NamedTuple):
     edits: tuple[Edit, ...]
     needs_rules: bool = False
     """Whether only scenarios with ignore rules can show it."""
+    needs_undo: bool = False
+    """The same for scenarios with undos."""
 
 
 PLANTS = {
@@ -146,6 +148,12 @@ PLANTS = {
         ("convergence",),
         (Edit("l2sync/node/tree/ignored_paths.py", "self._drop_placeholders(paths)", "pass"),),
         needs_rules=True,
+    ),
+    "undo-keeps-modes": Plant(
+        "an undo or a restore brings back contents and names, but skips changed attributes",
+        ("undone",),
+        (Edit("l2sync/agent/history/plan.py", " and wanted.same_state(old) and ", " and "),),
+        needs_undo=True,
     ),
     "invited-overwrites": Plant(
         "an invited host that starts alone takes itself for the first, as in 0.2.0",

@@ -70,6 +70,7 @@ and node concerned:
 | `behind` | changes are being synced, or the trees of a node differ |
 | `scanning` | a tree is being scanned |
 | `paused` | a tree cannot be used |
+| `restore` | an undo or a restore was interrupted, and is half done |
 | `maintenance` | a user has paused a tree on some host |
 | `options` | a host has other options for a tree, or is too old for them |
 | `held` | something is held until a user decides |

@@ -179,7 +179,8 @@ class RestoreRuns:
             try:
                 await restore.apply(begin)
             except Exception:
-                self._marks.abandon(tree, mark)
+                if mark.replicas:
+                    self._marks.abandon(tree, mark)
                 raise
             await self._marks.end(tree, mark)
         if not purpose.is_automatic or all(step.changed_since for step in plan.steps.values() if step.error):

@@ -119,18 +119,18 @@ class _Host:
 
     def advance(self, at_ms: int, delay_ms: int) -> None:
         """End what a pause up to this time ends. ``delay_ms``: how long the next changes may have taken to arrive."""
-        paused_ms = at_ms - delay_ms - SHORT_PAUSE_MS
-        if any(stream.burst.changes and stream.last_ms < paused_ms for stream in self._streams.values()):
+        paused_ms, ended_ms = at_ms - delay_ms - SHORT_PAUSE_MS, at_ms - delay_ms - LONG_PAUSE_MS
+        if any(stream.last_ms < (paused_ms if stream.burst.changes else ended_ms) for stream in self._streams.values()):
             self._claim()
         for key, stream in list(self._streams.items()):
             is_endless = at_ms - stream.first_ms > _HOUR_MS and at_ms // _HOUR_MS > stream.last_ms // _HOUR_MS
             if is_endless or stream.last_ms < paused_ms:
                 self._end_burst(stream, is_log=key[1])
-            if is_endless or stream.last_ms < at_ms - delay_ms - LONG_PAUSE_MS:
+            if is_endless or stream.last_ms < ended_ms:
                 self._ended.append(self._streams.pop(key).before)
         for name, span in list(self._spans.items()):
             last = None if span.work.mark is None else span.work.mark.last
-            if last is not None and self._counter > last and span.last_ms < at_ms - delay_ms - LONG_PAUSE_MS:
+            if last is not None and self._counter > last and span.last_ms < ended_ms:
                 self._end_span(name)
 
     def finish(self) -> None:
@@ -144,6 +144,7 @@ class _Host:
 
     def _end_burst(self, stream: _Stream, is_log: bool) -> None:
         before, burst = stream.before, stream.burst
+        stream.stands_for |= works_as(burst)
         if not before.changes or (not is_log and burst.discards_part_of(before)):
             if burst.changes:
                 self._ended.append(before)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import subprocess
 import time
@@ -41,6 +42,15 @@ def _timed(stage: Stage, label: str, command: Sequence[str], environment: Mappin
     return result
 
 
+def _undo_of_last(peer: L2sync) -> list[str]:
+    """The command that undoes the last deployment. Raises Unable."""
+    undo = [*peer.build.command, "undo", "--socket", str(peer.socket(0))]
+    listed = subprocess.run([*undo, "--json"], env=peer.build.environment, capture_output=True, check=False)
+    if listed.returncode:
+        raise Unable("this build has no l2sync undo")
+    return [*undo, json.loads(listed.stdout.splitlines()[-1])["id"], "--yes"]
+
+
 def _play(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
     files = sorted(path for path in unpacked().rglob("*.[ch]") if not path.is_symlink())[: bench.sizes.files]
     with bench.on_disk().stage(kind, bench.conditions(rate=RATE), before=as_after_init) as stage:
@@ -51,9 +61,10 @@ def _play(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
         peer.flush(bench.timeout)
         for name, deployer in _DEPLOYERS.items():
             bad = _release(files, peer.folder / name, f"/* {name} */\n".encode())
-            words = "restore", str(site), "--before", f"@{time.time():.3f}", "--yes", "--socket", str(peer.socket(0))
+            ask = [*peer.build.command, "flush", "--socket", str(peer.socket(0))]
+            subprocess.run(ask, env=peer.build.environment, capture_output=True, check=True)  # it ends a deployment
             deployed = _timed(stage, f"deploy by {name}", [*deployer, f"{bad}/.", str(site)])
-            undone = _timed(stage, f"undo of {name}", [*peer.build.command, *words], peer.build.environment)
+            undone = _timed(stage, f"undo of {name}", _undo_of_last(peer), peer.build.environment)
             diff = subprocess.run(["diff", "-rq", good, site], capture_output=True, text=True, check=False)
             undone.differences += diff.stdout.splitlines()
             deployed.payload = undone.payload = sum(file.stat().st_size for file in files)
@@ -61,4 +72,4 @@ def _play(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
             yield from (deployed, undone)
 
 
-UNDO = Scenario("undo", "10,000 files of that source are changed, then restored, at 1 Gbit/s", lambda *_: 0, play=_play)
+UNDO = Scenario("undo", "10,000 files of that source are changed, then undone, at 1 Gbit/s", lambda *_: 0, play=_play)
