@@ -72,8 +72,8 @@ Settings, options of the command, and parameters of the HTTP API take the same s
   name, so `rescan_s = 3600` equals `rescan_s = "1h"`. `--for`, `--since` and `--max-away` need a unit.
 - Times: `03:00` or `2pm` (the last one), `yesterday 14:05`, `2026-12-25 03:00`, `@1798156800`, a duration before now,
   or what `date`, `git log`, `journalctl` and nginx print. A zone may follow: `UTC`, `+0100`, `CET`, `Europe/Berlin`.
-  What has two readings is refused: `03/04/2026`, or `IST` on a host in another zone. Without a zone, they are local time. In the API, a number is seconds
-  since 1970.
+  What has two readings is refused: `03/04/2026`, or `IST` on a host in another zone. Without a zone, they are local
+  time. In the API, a number is seconds since 1970.
 - Enum values, such as `direction` or `--keep`, may be in any case.
 - Paths in settings and options may begin with `~` or `~USER`. In a file, `~` is the home of the file's owner.
 - Names of clusters, nodes and queues are exact: case and spaces count. A space at either end gets a warning, and

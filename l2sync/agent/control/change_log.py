@@ -116,8 +116,9 @@ def _sizes(records: list[ChangeRecord]) -> list[int]:
     return [_RECORD + len(record.path) + len(record.source or b"") for record in records]
 
 
-def _concerns(record: ChangeRecord, path: TreePath) -> bool:
-    return any(one is not None and covers(path, TreePath(one)) for one in (record.path, record.source))
+def _concerns(record: ChangeRecord, paths: Iterable[TreePath]) -> bool:
+    changed = [TreePath(path) for path in (record.path, record.source) if path is not None]
+    return any(covers(top, path) for top in paths for path in changed)
 
 
 class ChangeLog:
@@ -217,12 +218,18 @@ class ChangeLog:
             file.write(lines)
 
     def read(
-        self, tree: str | None, since: float, after: int | None, path: TreePath = ROOT, fold: bool = False
+        self,
+        tree: str | None,
+        since: float,
+        after: int | None,
+        path: TreePath = ROOT,
+        fold: bool = False,
+        aliases: Collection[TreePath] = (),
     ) -> ChangesTold:
         """Return the changes since a time (s since 1970), at most the latest 10,000.
 
         ``tree``: only those of one tree. ``after``: only those with a higher number. ``path``: only those at or
-        below it, and moves from there. ``fold``: only the latest one of each path, with counts.
+        below it or its ``aliases``, and moves from there. ``fold``: only the latest one of each path, with counts.
         """
         selected: _Some | _Folded = _Folded() if fold else _Some()
         omitted = 0
@@ -236,7 +243,7 @@ class ChangeLog:
             for one in found:
                 if one.at_ms < since * 1000 or tree not in (None, one.tree) or not (after or 0) < one.number <= last:
                     continue
-                if path and not _concerns(one, path):
+                if path and not _concerns(one, (path, *aliases)):
                     continue
                 selected.add(one)
                 while len(selected.records) > MAX_IN_REPLY or selected.bytes > MOST_TOLD_BYTES:

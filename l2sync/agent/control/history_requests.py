@@ -27,6 +27,7 @@ from l2sync.schema.history import Deployment, DeploymentsQuery, HistoryQuery, Re
 from l2sync.schema.requests import KeptVersion, Reply, success
 from l2sync.schema.wording import date_time
 
+from .linked_paths import LinkedPaths, refuse_dead_end
 from .path_names import PathNames, Refusal
 from .restore_runs import Purpose, RestoreRuns, exclude_rules
 from .undos import Undos, as_received
@@ -38,6 +39,7 @@ class HistoryRequests:
     def __init__(self, driver: Driver, roots: Mapping[str, Path], marks: Marks, runs: RestoreRuns) -> None:
         self._driver, self._roots, self._runs = driver, roots, runs
         self._naming = PathNames(roots)
+        self._linked = LinkedPaths(driver, self._naming)
         self.undos = Undos(driver, marks, runs)
 
     async def answer(self, query: HistoryQuery) -> Reply:
@@ -52,16 +54,19 @@ class HistoryRequests:
         return success(await (work() if query.dry_run else self._runs.detached(work)))
 
     async def _deployments(self, query: DeploymentsQuery) -> Reply:
-        name, path = (None, ROOT) if query.where is None else self._naming.tree_or_path(query.where)
+        followed = None if query.where is None else self._linked.tree_or_path(query.where)
+        name, paths = (None, (ROOT,)) if followed is None else (followed.tree, followed.names)
         found, unasked = list[Deployment](), dict[str, str]()
         for tree in self._naming.trees(name):
             cluster = self._runs.cluster(tree)
             try:
-                found += await cluster.deployments(path, query.since, query.limit, query.each)
+                listed = [await cluster.deployments(path, query.since, query.limit, query.each) for path in paths]
             except CallFailed as error:
                 raise Refusal("failed", f"{tree}: {error}") from None
+            found += {deployment.id: deployment for some in listed for deployment in some}.values()
             unasked |= cluster.failures
-        if query.where is not None and not found:
+        if query.where is not None and followed is not None and not found:
+            refuse_dead_end(followed)
             self._naming.refuse_mistyped_tree(query.where)
         latest = [replace(one, node=self._driver.node.ctx.name) for one in newest(found, query.limit, query.each)]
         hosts = sorted(unasked.keys() & {deployment.author for deployment in latest})
@@ -76,13 +81,15 @@ class HistoryRequests:
         return await trio.to_thread.run_sync(merged_versions, found), sorted(set(warnings))
 
     async def _restore_before(self, query: RestoreBeforeQuery) -> RestorePlan:
-        tree, path = self._naming.find(query.where)
+        tree, _ = self._naming.find(query.where)
         when = date_time(int(query.before * 1e9))
         if query.before > time.time() + 1:
             raise Refusal("failed", f"{when} is in the future: l2sync log --deployments shows the times of changes")
         cluster, hosts = await self._runs.begin(tree), [query.log_of] if query.log_of else []
         try:
-            past = await cluster.past(path, math.ceil(round(query.before * 1000, 2)), hosts)
+            at_ms = math.ceil(round(query.before * 1000, 2))
+            path = await self._linked.at_time(query.where, cluster, at_ms, hosts)
+            past = await cluster.past(path, at_ms, hosts)
         except CallFailed as error:
             remedy = "choose a later time, or restore single files: see l2sync versions"
             raise Refusal("failed", f"no host knows what {tree} was at {when} ({error}): {remedy}") from None

@@ -104,6 +104,10 @@ class PathNames:
                 raise Refusal("outside", str(error)) from None
         return placed
 
+    def tops(self, tree: str) -> tuple[bytes, ...]:
+        """The absolute names of a tree's root, the one without symbolic links last."""
+        return self._tops[tree]
+
     def _inside(self, tree: str, where: Named) -> bytes | None:
         """The path relative to a tree's root; None if it is outside. Either may be named through symbolic links."""
         ways = [os.path.normpath(way) for way in (where.path, where.real) if way]

@@ -41,6 +41,7 @@ from l2sync.schema.requests import (
     FlushQuery,
     ForgetQuery,
     HooksQuery,
+    KeptVersion,
     LagQuery,
     LocalChange,
     LocalQuery,
@@ -78,10 +79,12 @@ from .diff_requests import DiffRequests
 from .event_journal import EventJournal
 from .event_source import EventSource
 from .flush import flush
+from .followed_links import Followed
 from .history_requests import HistoryRequests
 from .hook_reports import HookReports
 from .kept_versions import absent_hosts, bring_back, kept_versions
 from .lasting_differences import LastingDifferences, with_paths
+from .linked_paths import LinkedPaths, refuse_dead_end
 from .lost_locks import LostLocks
 from .overlay_requests import OverlayRequests
 from .path_names import PathNames, Refusal
@@ -137,17 +140,18 @@ class ControlService:
         self.roots = roots
         self.naming = PathNames(roots)
         self.locks = ClientLocks(driver, watches, self.naming, self.agent_status, lost_locks, marks)
+        self._linked = LinkedPaths(driver, self.naming)
         self.quorum, self.queues, self.overlay, self.reloads = quorum, queues, overlay, reloads
         self.events = EventSource(journal, driver.tree_executors, self.look, self._glance, driver.coalesced_timers)
         self.hook_reports = HookReports(hooks, clock)
         self._gate_problems = gate_problems
         self._threads = RequestThreads(MAX_FILE_READERS)
-        self._browse = BrowseRequests(driver, roots, self.naming, self._threads, self._find_conflict)
         self._diff = DiffRequests(driver, watches, self.naming, clock)
         self.lasting_differences = LastingDifferences(self._diff.compare, clock)
         self.trees = trees
         self.restores = RestoreRuns(driver, watches, history, marks, self.status)
         self.history = HistoryRequests(driver, roots, marks, self.restores)
+        self._browse = BrowseRequests(driver, roots, self.naming, self._threads, self._find_conflict)
         self._path_restores = PathRestores(driver, roots, self.restores)
 
     async def run_history(self) -> None:
@@ -336,11 +340,14 @@ class ControlService:
         return done
 
     async def _changes(self, query: LogQuery) -> ChangesTold:
-        tree, path = (query.tree, ROOT) if query.where is None else self.naming.tree_or_path(query.where)
+        followed = None if query.where is None else self._linked.tree_or_path(query.where)
+        tree, (*aliases, path) = (query.tree, (ROOT,)) if followed is None else (followed.tree, followed.names)
         self.naming.trees(tree)
-        reply = await self._threads.run(lambda: self.change_log.read(tree, query.since, query.after, path, query.fold))
+        read = partial(self.change_log.read, tree, query.since, query.after, path, query.fold, aliases)
+        reply = await self._threads.run(read)
         # From inside a tree, any word may be a deleted file. Only the log can tell that from a typo.
-        if query.where is not None and query.after is None and not reply.changes:
+        if query.where is not None and followed is not None and query.after is None and not reply.changes:
+            refuse_dead_end(followed)
             self.naming.refuse_mistyped_tree(query.where)
         return reply
 
@@ -391,7 +398,7 @@ class ControlService:
         return success(text=answer.detail)
 
     async def _why(self, query: WhyQuery) -> object:
-        name, path = self.naming.find(query.where)
+        name, path = self._linked.now(query.where)
         patience = int(max(0.0, query.timeout_s) * 1e9)
         return (await self._ask(lambda number: api.WhyRequest(number, name, path, patience))).data
 
@@ -424,15 +431,31 @@ class ControlService:
         return f"{tree}: {os.fsdecode(place)}: {meaning}"
 
     async def _versions(self, query: VersionsQuery) -> Reply:
-        place = None if query.where is None else self.naming.find(query.where)
-        if query.everywhere:
-            found, warnings = await self.history.versions(place, query.since)
-            return success(found, "\n".join(warnings))
-        read = partial(kept_versions, self.driver.tree_executors, self.roots, place, query.since)
-        try:
-            return success(await self._threads.run(read))
-        except OSError as error:
-            raise Refusal("failed", str(error)) from None
+        followed = None if query.where is None else self._linked.find(query.where)
+        found, notes = await self._kept(followed, query.since, query.everywhere)
+        if followed is not None and not found:
+            refuse_dead_end(followed)
+            typed, real = (f"{followed.tree}:{display_path(followed.names[at])}" for at in (0, -1))
+            notes += [f"{typed} leads to {real}"] * (typed != real)
+        return success(found, "\n".join(notes))
+
+    async def _kept(
+        self, followed: Followed | None, since: float = 0, everywhere: bool = True
+    ) -> tuple[list[KeptVersion], list[str]]:
+        """The versions under all names of a path (None: of all trees), and sentences on hosts that were not asked."""
+        found, warnings = list[KeptVersion](), set[str]()
+        for place in [None] if followed is None else [(followed.tree, name) for name in followed.names]:
+            if everywhere:
+                versions, unasked = await self.history.versions(place, since)
+                warnings.update(unasked)
+            else:
+                read = partial(kept_versions, self.driver.tree_executors, self.roots, place, since)
+                try:
+                    versions = await self._threads.run(read)
+                except OSError as error:
+                    raise Refusal("failed", str(error)) from None
+            found = sorted(dict.fromkeys(found + versions), key=lambda kept: kept.kept_ns) if found else versions
+        return found, sorted(warnings)
 
     async def _restore(self, query: RestoreQuery) -> Reply:
         where = query.where
@@ -441,7 +464,7 @@ class ControlService:
             if self.driver.node.undoes(name, TreePath(b"")):
                 return await self._undo(name, TreePath(b""))
             return success(text=await self._decide(name, Verdict.RESTORE))
-        tree, path = self.naming.find(where)
+        tree, path = await self._linked.with_version(where, query.version, self._kept)
         if query.version is None and self.driver.node.undoes(tree, path):
             return await self._undo(tree, path)
         with contextlib.suppress(Exception):  # if this fails, a directory that has changed is refused

@@ -14,6 +14,7 @@ import click
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_SOCKET
 from l2sync.client.blocking import PROBE_S, Client
 from l2sync.client.errors import AgentError, NoAgent, RequestFailed, Unresponsive
+from l2sync.schema.named import names_directory
 from l2sync.schema.requests import Named, Query, Reply, StatusQuery
 from l2sync.schema.status import Status
 from l2sync.system.text_file import TextFileError, read_text_file
@@ -86,11 +87,22 @@ def named(word: str | bytes) -> Named:
     """Describe an argument that names a path or a tree. The agent itself does not read the file system for it."""
     written = os.fsencode(word)
     try:
-        path = os.path.abspath(written)
-    except FileNotFoundError:  # the working directory is deleted, but TREE and TREE:PATH need none
+        whole = written if os.path.isabs(written) else os.path.join(_working_directory(), written)
+    except OSError:  # TREE and TREE:PATH need none
         return Named(written, word=written)
+    above, up, below = (whole + b"/").rpartition(b"/../")  # after a symbolic link, .. is the parent of its target
+    path = os.path.normpath(os.path.realpath(above + up) + b"/" + below.lstrip(b"/") if up else whole)
+    path = b"/" + path.lstrip(b"/")
     real = os.path.join(os.path.realpath(os.path.dirname(path)), os.path.basename(path))
-    return Named(path, real, written, os.path.lexists(path))
+    return Named(path, os.path.realpath(real) if names_directory(written) else real, written, os.path.lexists(path))
+
+
+def _working_directory() -> bytes:
+    """Its path, also if it is deleted, as an old release may be. Raises OSError."""
+    try:
+        return os.getcwdb()
+    except FileNotFoundError:
+        return os.readlink(b"/proc/self/cwd").removesuffix(b" (deleted)")
 
 
 def control_socket(chosen: Path | None, config: Path | None = None) -> Path:

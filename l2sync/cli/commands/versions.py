@@ -31,7 +31,7 @@ def versions(path: str | None, since: float | None, local: bool, as_json: bool, 
     """List the versions that were replaced or deleted, and the hosts that keep them.
 
     PATH is a path in a tree, TREE:PATH, or a tree's name. It need not exist any more. Everything below it is listed
-    too; without PATH, all trees.
+    too; without PATH, all trees. Symbolic links within the tree are followed, the last one only before a slash.
 
     The setting keep_versions_days says how long versions are kept. `l2sync restore` restores one, on any host.
     Hosts that can't be asked are named on standard error.

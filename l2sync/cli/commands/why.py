@@ -33,7 +33,8 @@ from .why_text import paragraphs
 def why(path: str, as_json: bool, timeout: float, socket: Path | None) -> None:
     """Show what each node has at PATH, what happens there, and what stops it.
 
-    PATH is a path in a tree, TREE:PATH, or a tree's name. It need not exist any more.
+    PATH is a path in a tree, TREE:PATH, or a tree's name. It need not exist any more. Symbolic links within the tree
+    are followed, the last one only before a slash.
 
     Exit status 0: all online nodes have the same version, and nothing fails; 1: they do not, something fails, or a
     change of the file is pending; 3: a node did not answer in time; 64: the path is in no tree.

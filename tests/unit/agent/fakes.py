@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from random import Random
 from types import SimpleNamespace
@@ -13,7 +14,7 @@ from l2sync.base.wakeups import Urgency
 from l2sync.cluster import Cluster
 from l2sync.consensus import Send as SendToQuorum
 from l2sync.link import LinkDown, LinkStatistics
-from l2sync.modtree import TreePath
+from l2sync.modtree import ModTree, TreePath
 from l2sync.node import api
 from l2sync.node.tree.conflict_copies import Conflict
 from l2sync.node.tree.local_only import LocalChange
@@ -137,7 +138,8 @@ class FakeNode:
         self.times: list[int] = []
         """When frames and timers were handed over."""
         self.walls: list[int] = []
-        self.trees: tuple[TreeInfo, ...] = ()
+        self.trees = defaultdict[str, SimpleNamespace](lambda: SimpleNamespace(tree=ModTree()))
+        self.tree_infos: tuple[TreeInfo, ...] = ()
         self.in_sync = True
         self.lacks = ["t: web2 lacks 3 entries"]
         self.contains = True
@@ -199,7 +201,8 @@ class FakeNode:
         return [api.Send(b"alive", None)]
 
     def status(self, now: int) -> Status:
-        return Status(NodeInfo(0, "me", "0" * 16, "0"), self.peers, self.trees, self.in_sync, (), (), {"bad_forged": 1})
+        node = NodeInfo(0, "me", "0" * 16, "0")
+        return Status(node, self.peers, self.tree_infos, self.in_sync, (), (), {"bad_forged": 1})
 
     def local_changes(self, tree: str) -> list[LocalChange]:
         return [LocalChange(TreePath(b"d/mine"), "added")] if tree == "www" else []

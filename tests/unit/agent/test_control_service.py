@@ -59,7 +59,7 @@ async def test_a_tree_is_in_sync_on_its_own_only_if_nothing_speaks_against_it(tm
         good = TreeInfo("good", state="in sync")
         others = TreeInfo("u", state="syncing"), TreeInfo("v", state="in sync", pending=1)
         failing = TreeInfo("w", state="in sync", failing_count=1)
-        d.node.trees = good, *others, failing
+        d.node.tree_infos = good, *others, failing
         d.node.in_sync, d.node.lacks = False, []
         assert d.control_service.look().in_sync == {"good"}
         d.node.lacks = ["t: web2 lacks 3 entries"]
@@ -100,8 +100,9 @@ async def test_a_tree_can_be_named_from_a_deleted_directory(tmp_path: Path, monk
         (d.root / "release").rmdir()
         for word in ("t", "t:a"):
             await d.ask(LogQuery(where=named(word)))
-        with pytest.raises(RequestFailed, match=r"\./a is in none of the trees"):
-            await d.ask(LogQuery(where=named("./a")))
+        assert named("./a").path == bytes(d.root / "release/a")
+        with pytest.raises(RequestFailed, match=r"/a is in none of the trees"):
+            await d.ask(LogQuery(where=named("../../a")))
 
 
 async def test_rescan_and_conflicts_tell_what_they_found(tmp_path: Path):

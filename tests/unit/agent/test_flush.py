@@ -39,7 +39,7 @@ async def test_a_flush_looks_at_all_of_a_tree_where_that_is_a_matter_of_a_moment
 ):
     async with agent(tmp_path) as d:
         d.node.answer = grant
-        d.node.trees = (TreeInfo("t", "/t", state, entries, 1, "", 0, None, 0),)
+        d.node.tree_infos = (TreeInfo("t", "/t", state, entries, 1, "", 0, None, 0),)
         store = SimpleNamespace(trust=SimpleNamespace(privileged=True), warnings=(), room=(5, 9))
         store.open_files = SimpleNamespace(writers=SimpleNamespace(warning=None))
         d.driver.tree_executors["t"] = SimpleNamespace(store=store)
@@ -89,7 +89,7 @@ async def test_what_was_reported_and_not_looked_at_is_not_in_sync_and_no_flush_s
     """Given a node that knows of nothing amiss: it has not heard yet of what a user has written."""
     async with agent(tmp_path) as d:
         d.node.answer = grant
-        d.node.trees = (TreeInfo("t", "/t", "in sync", 1, 1, "", 0, None, 0),)
+        d.node.tree_infos = (TreeInfo("t", "/t", "in sync", 1, 1, "", 0, None, 0),)
         store = SimpleNamespace(trust=SimpleNamespace(privileged=True), warnings=(), room=(5, 9))
         store.open_files = SimpleNamespace(writers=SimpleNamespace(warning=None))
         d.driver.tree_executors["t"] = SimpleNamespace(store=store)

@@ -10,7 +10,7 @@ from l2sync.gate.api.errors import Refused
 from l2sync.schema.named import Named
 
 TreeName = Annotated[str, msgspec.Meta(description="A tree's name.")]
-_Path = Annotated[
+PathText = Annotated[
     str,
     msgspec.Meta(
         description="An absolute path, TREE:PATH, or a tree's name. In a query, its bytes may be percent-encoded as "
@@ -22,15 +22,17 @@ Base64 = Annotated[
     # Else the description would allow any text.
     msgspec.Meta(extra_json_schema={"pattern": "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$"}),
 ]
-_Exact = Annotated[Base64, msgspec.Meta(description="The same exactly, as answers have it. Then path does not matter.")]
+ExactPath = Annotated[
+    Base64, msgspec.Meta(description="The same exactly, as answers have it. Then path does not matter.")
+]
 _Within = Annotated[str, msgspec.Meta(description="The tree to which the path is relative, as in answers.")]
 
 
 class Place(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """A path or a tree."""
 
-    path: _Path = ""
-    path_base64: _Exact = b""
+    path: PathText = ""
+    path_base64: ExactPath = b""
     tree: _Within = ""
 
     def named(self) -> Named:

@@ -47,7 +47,7 @@ from l2sync.schema.shown import (
     shown_result,
 )
 
-from .places import Place, TreeName
+from .places import ExactPath, PathText, Place, TreeName
 
 _Since = Annotated[float, msgspec.Meta(ge=0, le=1e10, description="A time in seconds since 1970.")]
 _WEEK_S = 7 * 86400
@@ -72,7 +72,7 @@ class VersionsAsked(Place, frozen=True, forbid_unknown_fields=True):
 
 
 class LogAsked(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Which changes to tell: of one tree, since a time, or after the ``last`` one of an earlier answer.
+    """Which changes to tell: of one tree or path, since a time, or after the ``last`` one of an earlier answer.
 
     ``fold``: only the latest change of each path, with a ``count``.
     """
@@ -81,6 +81,8 @@ class LogAsked(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     since: _Since = 0
     after: Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)] = 0
     fold: bool = False
+    path: PathText = ""
+    path_base64: ExactPath = b""
 
 
 class Log(msgspec.Struct, frozen=True):
@@ -220,7 +222,9 @@ class Trees:
     @operation("GET", "/log", Role.READ, large=True)
     async def log(self, given: LogAsked) -> Log:
         """Tell who changed what, and when."""
-        query = LogQuery(given.tree, given.since, given.after or None, fold=given.fold)
+        place = Place(given.path, given.path_base64, given.tree or "")
+        where = place.named() if given.path or given.path_base64 else None
+        query = LogQuery(given.tree, given.since, given.after or None, where, given.fold)
         reply = await self._agent.ask(query, ChangesTold)
         changes = map(shown_change, reply.changes, reply.counts or repeat(msgspec.UNSET), strict=False)
         return Log(tuple(changes), reply.last)
