@@ -1,4 +1,4 @@
-"""The requests that look into a tree: search by name, and the content of conflicts and ignore files."""
+"""The requests that look into a tree: search by name, and the content of conflicts, ignore files and previews."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import Annotated, Literal, TypeAlias
 
 import msgspec
 
+from .history import Timestamp
 from .named import Named
 
 MAX_CONTENT = 1 << 20
@@ -53,6 +54,17 @@ class IgnoreFileQuery(msgspec.Struct, frozen=True, tag="ignore_file", tag_field=
     tree: str
 
 
+class PreviewContentQuery(msgspec.Struct, frozen=True, tag="preview_content", tag_field="request"):
+    """The answer is two :class:`FileContent`: of a path now, and after an undo or a restore.
+
+    ``undo``: a deployment's id. Without it, the restore is to the state ``before`` a time.
+    """
+
+    where: Named
+    undo: str = ""
+    before: Timestamp = 0
+
+
 class FileContent(msgspec.Struct, frozen=True):
     """A file's attributes, as texts by name, and its content. A missing file has neither.
 
@@ -64,4 +76,4 @@ class FileContent(msgspec.Struct, frozen=True):
     withheld: Literal["", "private", "large"] = ""
 
 
-BrowseQuery: TypeAlias = SearchQuery | ConflictContentQuery | IgnoreFileQuery
+BrowseQuery: TypeAlias = SearchQuery | ConflictContentQuery | IgnoreFileQuery | PreviewContentQuery

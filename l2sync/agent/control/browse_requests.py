@@ -1,4 +1,4 @@
-"""Answers the requests that look into a tree: search by name, and the content of conflicts and ignore files."""
+"""Answers the requests that look into a tree: search by name, and the content of files."""
 
 from __future__ import annotations
 
@@ -13,12 +13,20 @@ from l2sync.base.display_path import named_path
 from l2sync.base.error_text import reason_of
 from l2sync.modtree import TreePath
 from l2sync.node.tree.conflict_copies import standing_beside
-from l2sync.schema.browse import BrowseQuery, ConflictContentQuery, FileContent, SearchQuery, SearchResult
+from l2sync.schema.browse import (
+    BrowseQuery,
+    ConflictContentQuery,
+    FileContent,
+    PreviewContentQuery,
+    SearchQuery,
+    SearchResult,
+)
 from l2sync.schema.named import Named
 from l2sync.store.ignore.ignore_file import FILE as IGNORE_FILE
 
 from .name_search import search
 from .path_names import PathNames, Refusal
+from .preview_content import PreviewContent
 from .public_content import read_public
 from .request_threads import RequestThreads
 
@@ -33,9 +41,10 @@ class BrowseRequests:
         naming: PathNames,
         threads: RequestThreads,
         find_conflict: Callable[[Named], Awaitable[tuple[str, TreePath]]],
+        previews: PreviewContent,
     ) -> None:
         self._driver, self._roots, self._naming, self._threads = driver, roots, naming, threads
-        self._find_conflict = find_conflict
+        self._find_conflict, self._previews = find_conflict, previews
         self._searching = trio.Lock()
 
     async def answer(self, query: BrowseQuery) -> object:
@@ -44,6 +53,8 @@ class BrowseRequests:
             return await self._search(query)
         if isinstance(query, ConflictContentQuery):
             return await self._conflict(query.copy)
+        if isinstance(query, PreviewContentQuery):
+            return await self._previews.answer(query)
         (name,) = self._naming.trees(query.tree)
         return await self._read(name, TreePath(IGNORE_FILE))
 

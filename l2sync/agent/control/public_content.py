@@ -13,7 +13,8 @@ from contextlib import closing
 from pathlib import Path
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import TreePath, name, parent
+from l2sync.modtree import Entry, TreePath, ancestors, name, parent
+from l2sync.modtree.access import Access
 from l2sync.modtree.acl import ACCESS_ACL, effective_entries
 from l2sync.schema.browse import MAX_CONTENT, FileContent
 from l2sync.store.fs.descriptor import Descriptor
@@ -43,6 +44,23 @@ def read_public(root: Path, mounts: View, path: TreePath) -> FileContent:
         return FileContent(file_attributes(os.fstat(file)), withheld="private")
 
 
+def is_public_place(root: Path, mounts: View, path: TreePath) -> bool:
+    """Whether every user may search those directories above a path that exist. Any thread. Raises OSError."""
+    with closing(Beneath(root)) as beneath, entered(beneath, mounts), Directories(beneath) as directories:
+        for above in ancestors(path):
+            try:
+                return _is_reachable(directories.get(above))
+            except OSError as error:
+                if error.errno not in NOT_THERE:
+                    raise
+    return False
+
+
+def entry_grants_all(entry: Entry, permission: int) -> bool:
+    """Whether every user has a permission, by an entry of the index or the undo log."""
+    return _mode_grants_all(entry.mode, Access.of(entry).acl, permission)
+
+
 def _read(file: int) -> FileContent:
     status = os.fstat(file)
     target = os.readlink(b"", dir_fd=file) if stat.S_ISLNK(status.st_mode) else b""
@@ -68,7 +86,6 @@ def _is_reachable(directory: int) -> bool:
 
 
 def _grants_all(fd: int, permission: int) -> bool:
-    """Whether others, the group and each entry of the ACL have a permission."""
     mode = os.fstat(fd).st_mode
     try:
         acl = os.getxattr(f"/proc/self/fd/{fd}", ACCESS_ACL)
@@ -76,4 +93,9 @@ def _grants_all(fd: int, permission: int) -> bool:
         if error.errno not in (errno.ENODATA, errno.ENOTSUP):
             raise
         acl = b""
+    return _mode_grants_all(mode, acl, permission)
+
+
+def _mode_grants_all(mode: int, acl: bytes, permission: int) -> bool:
+    """Whether others, the group and each entry of the ACL have a permission."""
     return bool(mode & permission) and all(bits & permission for _, bits, _ in effective_entries(mode, acl))

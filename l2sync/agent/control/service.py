@@ -90,6 +90,7 @@ from .overlay_requests import OverlayRequests
 from .path_names import PathNames, Refusal
 from .path_restores import PathRestores
 from .pause import pause, resume
+from .preview_content import PreviewContent
 from .queue_requests import QueueRequests
 from .quorum_requests import QuorumRequests
 from .reload_state import ReloadState
@@ -151,7 +152,8 @@ class ControlService:
         self.trees = trees
         self.restores = RestoreRuns(driver, watches, history, marks, self.status)
         self.history = HistoryRequests(driver, roots, marks, self.restores)
-        self._browse = BrowseRequests(driver, roots, self.naming, self._threads, self._find_conflict)
+        previews = PreviewContent(driver, roots, self.naming, self._threads, self.restores.cluster)
+        self._browse = BrowseRequests(driver, roots, self.naming, self._threads, self._find_conflict, previews)
         self._path_restores = PathRestores(driver, roots, self.restores)
 
     async def run_history(self) -> None:

@@ -21,7 +21,7 @@ TIMEOUT_S = 20.0
 
 
 class AttributeChange(msgspec.Struct, frozen=True):
-    """An attribute that differs between the current version and the conflict copy."""
+    """An attribute that differs between the current version and the other one, such as a conflict copy."""
 
     name: str
     current: str
@@ -29,7 +29,7 @@ class AttributeChange(msgspec.Struct, frozen=True):
 
 
 class FileDiff(msgspec.Struct, frozen=True):
-    """What would change if a conflict copy replaced its file.
+    """What would change if a conflict copy or an earlier version replaced a file.
 
     ``content``: "text" has the ``lines`` of a unified diff, without the last ``omitted`` ones. Line endings and
     encodings count as attributes. "private": not every user of the host may read both. "large": one exceeds 1 MiB.

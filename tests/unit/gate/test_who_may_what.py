@@ -78,6 +78,14 @@ async def test_a_caller_can_ask_for_its_role(tmp_path: Path, role: str) -> None:
 
 
 @pytest.mark.parametrize("role", ["read", "operate"])
-@pytest.mark.parametrize("path", ["/l2sync/v1/conflicts/diff?path=www:copy", "/l2sync/v1/ignore?tree=www"])
+@pytest.mark.parametrize(
+    "path",
+    [
+        "/l2sync/v1/conflicts/diff?path=www:copy",
+        "/l2sync/v1/ignore?tree=www",
+        "/l2sync/v1/undo/diff?path=www:file&id=abcdef",
+        "/l2sync/v1/restore/before/diff?path=www:file&before=1",
+    ],
+)
 async def test_only_an_administrator_gets_the_content_of_files(tmp_path: Path, role: str, path: str) -> None:
     assert await Caller(tmp_path, role).send("GET", path) == 403

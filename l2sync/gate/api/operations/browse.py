@@ -16,12 +16,14 @@ from l2sync.schema.browse import (
     ConflictContentQuery,
     FileContent,
     IgnoreFileQuery,
+    PreviewContentQuery,
     SearchLimit,
     SearchQuery,
     SearchResult,
     SearchText,
 )
 from l2sync.schema.diff import DiffReport
+from l2sync.schema.history import Timestamp
 from l2sync.schema.requests import DiffQuery
 
 from .places import Place, TreeName
@@ -42,6 +44,18 @@ class DiffParameters(Place, frozen=True, forbid_unknown_fields=True):
     timeout_s: Annotated[float, msgspec.Meta(ge=0, le=60)] = 30.0
 
 
+class PathInUndo(Place, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """A path, and the ``id`` of a deployment that has changed it."""
+
+    id: Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
+
+
+class PathInRestore(Place, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """A path that has changed since the time ``before``, in seconds since 1970."""
+
+    before: Timestamp
+
+
 class OneTree(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One tree."""
 
@@ -49,7 +63,7 @@ class OneTree(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Browse:
-    """The operations. ``agent`` is asked, and ``searches`` for a search or a comparison of trees."""
+    """The operations. ``agent`` is asked, and ``searches`` for a search, or what needs other hosts."""
 
     def __init__(self, agent: TrioClient, searches: TrioClient) -> None:
         self._agent, self._searches = agent, searches
@@ -70,6 +84,19 @@ class Browse:
         """Compare a conflict copy with its file. Content is shown only if every user of this host may read it."""
         current, copy = await self._agent.ask(ConflictContentQuery(given.named()), tuple[FileContent, FileContent])
         return await compare(current, copy)
+
+    @operation("GET", "/undo/diff", Role.ADMIN, large=True)
+    async def undo_diff(self, given: PathInUndo) -> FileDiff:
+        """Compare a file with what an undo would make it. Content is shown only if every user may read both."""
+        return await self._preview_diff(PreviewContentQuery(given.named(), undo=given.id))
+
+    @operation("GET", "/restore/before/diff", Role.ADMIN, large=True)
+    async def restore_diff(self, given: PathInRestore) -> FileDiff:
+        """Compare a file with what it was at a time. Content is shown only if every user may read both."""
+        return await self._preview_diff(PreviewContentQuery(given.named(), before=given.before))
+
+    async def _preview_diff(self, query: PreviewContentQuery) -> FileDiff:
+        return await compare(*await self._searches.ask(query, tuple[FileContent, FileContent]))
 
     @operation("GET", "/ignore", Role.ADMIN, large=True)
     async def ignore_file(self, given: OneTree) -> list[str]:
