@@ -106,6 +106,7 @@ def test_an_agent_that_has_no_way_to_test_warns_everywhere(cluster: Callable[[in
 
 HIDEPID = """mount -t proc -o hidepid=%s,gid=12345 proc /proc; shift
 setpriv --bounding-set=-sys_ptrace "$@"; exit"""
+SYSTEM_CONTAINER = 'mount --bind "$0/volume" "$1"; printf systemd >/proc/1/comm; shift; "$@"; exit'
 
 
 @pytest.mark.parametrize(
@@ -114,10 +115,18 @@ setpriv --bounding-set=-sys_ptrace "$@"; exit"""
         ([], 'mount --bind "$0/volume" "$1"', None),
         (["--pid", "--fork", "--mount-proc"], 'mount -t tmpfs tmpfs "$1"', None),
         (["--pid", "--fork", "--mount-proc"], 'mount --bind "$0/volume" "$1"', "hostPID"),
+        (["--pid", "--fork", "--mount-proc"], SYSTEM_CONTAINER, "never single files"),
         (["--pid", "--fork"], HIDEPID % "invisible", "hidepid"),
         (["--pid", "--fork"], HIDEPID % "noaccess", "hidepid"),
     ],
-    ids=["host's processes", "own file system", "volume", "invisible processes", "inaccessible processes"],
+    ids=[
+        "host's processes",
+        "own file system",
+        "volume",
+        "system container",
+        "invisible processes",
+        "inaccessible processes",
+    ],
 )
 def test_an_agent_that_cannot_see_all_mounts_warns_once(
     cluster: Callable[[int], Cluster], namespaces: list[str], setup: str, warning: str | None
@@ -131,6 +140,7 @@ def test_an_agent_that_cannot_see_all_mounts_warns_once(
         config.write(f'\n[[tree]]\nname = "second"\npath = "{second}"\n')
     checked = agent.host.run([*l2sync, "check", "--config", agent.config], capture_output=True, text=True, check=True)
     assert checked.stderr.count("its writes are lost") == bool(warning) and (warning or "") in checked.stderr
+    assert ("hostPID" in checked.stderr) == (warning == "hostPID")
     if warning:
         l2sync.insert(1, "--kill-child")
         with open(agent.place / "log", "ab") as log:

@@ -14,7 +14,8 @@ from .process_files import in_initial_pid_namespace
 from .tree_root import TMPFS_MAGIC
 
 _DIRECTORY = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
-_EFFECT = "if one mounts a single file of the tree, its writes are lost once that file is replaced"
+_EFFECT = "if one of them mounts a single file of the tree, its writes are lost once that file is replaced"
+_INIT_SYSTEMS = ("systemd", "init")
 
 
 class HiddenMounts(NamedTuple):
@@ -31,10 +32,17 @@ def hidden_mounts(root: Path) -> HiddenMounts | None:
         return HiddenMounts(f"/proc hides processes: {_EFFECT}", remedy)
     with suppress(OSError):
         if not in_initial_pid_namespace() and _is_volume(root):
-            reason = f"the tree is a container's volume, and processes outside of that are not visible: {_EFFECT}"
-            remedy = "share the host's PID namespace (pid: host, hostPID: true), or mount only directories elsewhere"
+            reason = f"the tree is a volume, and the agent can't see processes outside of this container: {_EFFECT}"
+            remedy = "give other containers directories of the tree, never single files"
+            if not _is_system_container():
+                remedy += "; or share the host's PID namespace (pid: host, hostPID: true)"
             return HiddenMounts(reason, remedy)
     return None
+
+
+def _is_system_container() -> bool:
+    """Whether process 1 is an init system, which needs a PID namespace of its own. Raises OSError."""
+    return Path("/proc/1/comm").read_text(errors="replace").strip() in _INIT_SYSTEMS
 
 
 def _is_volume(root: Path) -> bool:
