@@ -14,9 +14,9 @@ _REMARKS = {
     "pending": "It is {text}.",
     "mounted": "It is {text}.",
     "receiving": "It is being received {text}.",
-    "failing": "The newest version cannot be put in place: {text}{again}.",
+    "failing": "It cannot be updated to the newest version: {text}{again}.",
     "unreadable": "It cannot be read: {text}{again}.",
-    "ignored": "It is ignored by {text}. Changes made there are not sent to other nodes.",
+    "ignored": "It is ignored by {text}. Changes made there are not sent to other hosts.",
     "excluded": "It matches {text} in the setting exclude, so it is neither fetched nor sent.",
     "paused": "The tree is paused: {text}.",
     "options": "The tree is {text}.",
@@ -42,7 +42,7 @@ def paragraphs(why: Explanation) -> Iterator[Indented]:
 
 def _headlines(newest: VersionInfo | None) -> list[str]:
     if newest is None:
-        return ["No node that answered has a version of this path."]
+        return ["No host that answered has a version of this path."]
     if newest.kind == "tombstone":
         return [f"It was {_written(newest)}."]
     return [f"It is {_described(newest)}.", f"It was {_written(newest)}."]
@@ -56,11 +56,20 @@ def _details(node: NodeAccount) -> Iterator[str]:
         detail = remark.text or ("since the last scan" if remark.about == "changed" else "")
         text = _REMARKS.get(remark.about, "{text}").format(text=printable(detail), again=again)
         yield f"{text[:1].upper()}{text[1:]}"
-    for trouble in node.below:
-        what = "cannot be read" if trouble.about == "unreadable" else "cannot be updated"
-        yield f"{printable(trouble.path)} {what}: {printable(trouble.text)}"
-    if node.in_trouble > len(node.below):
-        yield f"and {node.in_trouble - len(node.below)} more below it"
+    yield from _failures_below(node)
+
+
+def _failures_below(node: NodeAccount) -> Iterator[str]:
+    """One line for each reason, since one reason often has many paths."""
+    paths: dict[tuple[str, str], list[str]] = {}
+    for failure in node.below:
+        paths.setdefault((failure.about, failure.text), []).append(failure.path)
+    for (about, reason), (first, *others) in paths.items():
+        what = "cannot be read" if about == "unreadable" else "cannot be updated"
+        more = f" and {len(others)} more" if others else ""
+        yield f"{printable(first)}{more} {what}: {printable(reason)}"
+    if (unlisted := node.in_trouble - len(node.below)) > 0:
+        yield f"{count(unlisted, 'other path')} below it cannot be synced either."
 
 
 def _state(node: NodeAccount, newest: VersionInfo | None) -> str:

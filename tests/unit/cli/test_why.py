@@ -120,14 +120,24 @@ def test_reasons_troubles_below_and_locks_are_told(agent: FakeAgent, l2sync: Run
     status, out, _ = l2sync("why", "x")
     assert status == 1
     assert out.splitlines()[5:] == [
-        "      The newest version cannot be put in place: Operation not permitted (next",
-        "        try in 20 s).",
+        "      It cannot be updated to the newest version: Operation not permitted",
+        "        (next try in 20 s).",
         "      It is ignored by *.swp in .l2syncignore. Changes made there are not sent",
-        "        to other nodes.",
+        "        to other hosts.",
         "      Something new\\x1b[31m",
         "      html/a cannot be read: Input/output error",
-        "      and 4 more below it",
+        "      4 other paths below it cannot be synced either.",
         "html is locked by web2, for a user's command.",
+    ]
+
+
+def test_paths_that_fail_for_one_reason_share_a_line(agent: FakeAgent, l2sync: Run) -> None:
+    below = [{"path": f"html/{number}", "about": "failing", "text": "no space"} for number in range(49)]
+    below.insert(3, {"path": "html/a", "about": "unreadable", "text": "Input/output error"})
+    agent.answer = lambda query: success(told(node("same", below=below, in_trouble=50)))
+    assert l2sync("why", "x")[1].splitlines()[5:] == [
+        "      html/0 and 48 more cannot be updated: no space",
+        "      html/a cannot be read: Input/output error",
     ]
 
 
