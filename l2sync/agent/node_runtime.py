@@ -176,6 +176,7 @@ class NodeRuntime:
             lost_locks=self._lost_locks,
             reloads=inputs.reloads,
             gate_problems=self.gate_watch.problems,
+            udp=inputs.udp,
             hooks=len(config.hooks),
             positions=node.components.position_tracker.report,
             sessions_failed=inputs.sessions_failed,
@@ -388,7 +389,7 @@ def _connect(tree: _OpenTree, node: Node, driver: Driver, looker: Worker) -> Tre
 
 
 _OUTDATED = "the state directory is older than a tree, as after a restore from a backup"
-_APPROVE = "see why (memory, the kernel's log), then l2sync approve TREE"
+_APPROVE = "look for the cause in journalctl -k, such as too little memory; then run l2sync approve TREE"
 _REMEDY = "repair the state directory, or remove this index: the tree is then scanned again"
 
 

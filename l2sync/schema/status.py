@@ -68,6 +68,8 @@ class PeerInfo(msgspec.Struct, frozen=True):
     """The segment that it is on, if that is another one, and the gate knows it."""
     trees: tuple[str, ...] = ()
     """The trees of this node that it has, too. Empty if it is not online."""
+    address: str = ""
+    """Its IP address and port, if it is online and reached over UDP."""
 
 
 class FailureInfo(msgspec.Struct, frozen=True):
@@ -193,7 +195,7 @@ class Difference(msgspec.Struct, frozen=True):
 
 
 class RefusalInfo(msgspec.Struct, frozen=True):
-    """Another node can't put ``count`` paths in place that this node has. ``path`` is one of them, with its reason."""
+    """Another node has reported that it could not update at least ``count`` paths. ``path`` is one, with its reason."""
 
     node: str = ""
     path: str = ""

@@ -11,6 +11,7 @@ from l2sync.agent.history.marks import Marks
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
+from l2sync.agent.runtime.udp_service import UdpService
 from l2sync.agent.scheduler.wording import unclosed
 from l2sync.link import MultiLink, PacketLink
 from l2sync.link.ethernet.interfaces import port_fault
@@ -42,6 +43,7 @@ class AgentStatus:
         marks: Marks,
         sessions_failed: int,
         clock: Callable[[], int],
+        udp: UdpService | None = None,
     ) -> None:
         self.attendance = attendance
         """Which nodes were online, and when."""
@@ -52,6 +54,7 @@ class AgentStatus:
         self._quorum, self._marks = quorum, marks
         self._positions = positions
         self._clock = clock
+        self._udp = udp
         self._port_faults: list[str] = []
         self._ports_checked_at: int | None = None
 
@@ -72,10 +75,14 @@ class AgentStatus:
         banned = [ban.name for ban in status.bans]
         owed = {tree.name: self.owed(tree) for tree in status.trees}
         attendance = self.attendance.take(status.node.name, status.peers, banned)
+        addresses = self._udp_addresses()
         told = replace(
             status,
             node=replace(status.node, since=_STARTED, data_path=DATA_PATH),
-            peers=tuple(replace(peer, since=self.attendance.since(peer.name)) for peer in status.peers),
+            peers=tuple(
+                replace(peer, since=self.attendance.since(peer.name), address=addresses.get(peer.name, ""))
+                for peer in status.peers
+            ),
             trees=tuple(self._watched(tree, owed[tree.name]) for tree in status.trees),
             counters=counters,
             attendance=attendance,
@@ -93,6 +100,12 @@ class AgentStatus:
         for name, watch in self._watches.items():
             others += (ProblemInfo("mounted", f"{name}: {text}", name) for text in watch.mount_faults)
         return judge(told, (*self._hindrances(status), *unseen, *self._marks.problems()), warnings=others)
+
+    def _udp_addresses(self) -> dict[str, str]:
+        """The IP address and port of each online peer that is reached over UDP, by name."""
+        if self._udp is None:
+            return {}
+        return {peer.name: self._udp.address_of(peer.address) for peer in self._driver.node.ctx.online()}
 
     def _lease_problems(self) -> Iterable[ProblemInfo]:
         """The trees in which a file's writers can go unseen."""

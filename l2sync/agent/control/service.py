@@ -18,6 +18,7 @@ from l2sync.agent.history.marks import Marks
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
+from l2sync.agent.runtime.udp_service import UdpService
 from l2sync.base.display_path import display_path, named_path
 from l2sync.base.error_text import reason_of
 from l2sync.frames import Verdict
@@ -131,11 +132,14 @@ class ControlService:
         positions: ReportPositions,
         sessions_failed: int,
         gate_problems: Callable[[], Iterable[ProblemInfo]],
+        udp: UdpService | None = None,
         clock: Callable[[], int] = time.monotonic_ns,
     ) -> None:
         self.driver = driver
         self._marks = marks = Marks(driver)
-        self.agent_status = AgentStatus(driver, watches, attendance, quorum, positions, marks, sessions_failed, clock)
+        self.agent_status = AgentStatus(
+            driver, watches, attendance, quorum, positions, marks, sessions_failed, clock, udp
+        )
         self.change_log = change_log
         self.watches = watches
         self.roots = roots
@@ -271,7 +275,7 @@ class ControlService:
 
     async def _forget(self, node: str) -> None:
         if node in self.agent_status.attendance.expect:
-            remedy = "name the others with l2sync config set cluster.expect NODE..."
+            remedy = "list only the other hosts with l2sync config set cluster.expect NODE..."
             raise Refusal("failed", f"{node} is in `expect` in the configuration: {remedy}")
         missed = [one.name for one in self.status().attendance.away]
         if node not in missed:

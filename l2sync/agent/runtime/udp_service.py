@@ -75,6 +75,11 @@ class UdpService:
         udp = _take_port(0 if self._is_visitor else port)
         return UdpSocket(udp, self._keyring.tag, port, next(iter(self._cluster.interfaces), ""))
 
+    def address_of(self, link_id: bytes | None) -> str:
+        """The IP address and port of the neighbor with this link id; empty if there is none."""
+        neighbor = None if self.link is None or link_id is None else self.link.neighbors.by_id.get(link_id)
+        return "" if neighbor is None else format_endpoint(neighbor.endpoint)
+
     def faults(self) -> list[str]:
         """Reasons and remedies, while no member is known."""
         if self.link is None or self.link.neighbors.members:

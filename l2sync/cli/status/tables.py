@@ -31,8 +31,8 @@ _DOING = {"apply": "cannot be updated", "read": "cannot be read"}
 _STATE_STYLES = dict.fromkeys(("online", "in sync", "running"), "green")
 _STATE_STYLES |= dict.fromkeys(("offline", "away", "paused", "held", NO_MAJORITY), "red")
 _DIRECTIONS = {
-    "receive": "changes made here are not sent to other nodes",
-    "send": "changes of other nodes are not taken here",
+    "receive": "changes made here are not sent to other hosts",
+    "send": "this host accepts no changes from other hosts",
 }
 _MANY_PEERS = 12
 _MAX_OTHER_TREES = 5
@@ -196,7 +196,7 @@ def _members(status: Status) -> Iterable[Text]:
     for peer in status.peers:
         if peer.misbehaving:
             what = ", ".join(f"{reason} ({number:,})" for reason, number in sorted(peer.misbehaving.items()))
-            yield Text(f"{peer.name} violates the protocol: {what}; to exclude it: l2sync ban", "red")
+            yield Text(f"{peer.name} violates the protocol: {what}; to ban it: l2sync ban {quote(peer.name)}", "red")
     long = [quote(one.name) for one in status.attendance.away if one.since and time.time() - one.since > _LONG_AWAY]
     if long:
         who = "a node that will not return" if len(long) == 1 else "nodes that will not return"
@@ -231,7 +231,8 @@ def _peers(status: Status, verbose: bool) -> Block:
     lacking = any(lacks.values())
     versions = any(peer.version for peer in shown)
     far = any(peer.segment for peer in shown)
-    some = [*["segment"] * far, *["lacks"] * lacking, *["version"] * versions]
+    addresses = verbose and any(peer.address for peer in shown)
+    some = [*["segment"] * far, *["lacks"] * lacking, *["version"] * versions, *["address"] * addresses]
     columns = ["name", "state", "since", "round trip", *some]
     table = _table(f"other nodes{more}", *columns)
     for peer in sorted(shown, key=lambda peer: peer.name):
@@ -245,6 +246,7 @@ def _peers(status: Status, verbose: bool) -> Block:
             *[Text(peer.segment)] * far,
             *[lacks[peer.name]] * lacking,
             *[peer.version] * versions,
+            *[Text(peer.address)] * addresses,
         ]
         table.add_row(*row)
     return table

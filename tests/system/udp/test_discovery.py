@@ -29,6 +29,11 @@ def test_one_address_is_enough_for_routed_hosts(place: Path, ipv6: bool) -> None
         cluster.start()
         exchange_files(cluster)
         await_route_mode(cluster, "UDP unicast")
+        first, *others = cluster.agents
+        addresses = {peer["name"]: peer["address"] for peer in status_of(first)["peers"]}
+        for agent in others:
+            address = f"[{agent.host.address}]:5560" if ipv6 else f"{agent.host.address}:5560"
+            assert addresses[f"web{agent.number}"] == address and address in first.ask("status", "-v").stdout
         # The others have learnt each other's address, and need no relay
         cluster.agents[0].end()
         exchange_files(cluster)
