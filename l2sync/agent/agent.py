@@ -286,7 +286,7 @@ class Agent:
             running = await build(inputs, session, nonce, random.Random(secrets.randbits(128)))
             try:
                 if udp is not None:
-                    self._wait_for("starting: calling the peers")
+                    self._wait_for("starting: looking for other hosts")
                     await udp.discover()
                 self._running, self._lived = running, True
                 # The configuration may have been reloaded while the indexes were read. If this node can take the new
@@ -303,7 +303,7 @@ class Agent:
                 await self._hold(running, link)
             finally:
                 self._running = None
-                self._wait_for("ending" if self._next is Next.END else "beginning anew")
+                self._wait_for("ending" if self._next is Next.END else "restarting")
                 await running.close()
         finally:
             link.close()
@@ -456,7 +456,7 @@ class Agent:
         if anew:
             if self._running is not None:
                 self._running.enrol(self.config)  # its last commits have to reach new hooks and feeds
-            self._wait_for("beginning anew")
+            self._wait_for("restarting")
             self._scope.cancel()
         elif self._running is not None:
             apply_config(self._running, old, self.config)

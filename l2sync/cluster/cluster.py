@@ -248,7 +248,7 @@ class Cluster:
         If we haven't used its serial yet, another copy of this host sent it, and this node needs a new session.
         """
         if header.serial >= self.cluster_state.serial:
-            self.cluster_state.begin_anew("another copy of this host uses its session")
+            self.cluster_state.begin_anew("a clone of this host is running")
 
     def resumed(self, reason: str) -> None:
         """Begin a new session: the clocks show that the host was suspended, or restored from a snapshot."""
@@ -286,7 +286,7 @@ class Cluster:
         if self.cluster_state.budget.owed(session) > most + self.cluster_state.budget.allowance(session):
             self.cluster_state.report_violation(peer, "holds too much memory")
         self.messenger.end(peer)
-        self.liveness.offline(peer, "took too much memory on this node", now)
+        self.liveness.offline(peer, "its messages used too much memory on this host", now)
 
     def ban(self, name: str, banned: bool, now: int) -> bool:
         """Ban a node by its name, or lift its ban; returns whether that is now the state here.
@@ -341,13 +341,13 @@ class Cluster:
             component.left(peer, now)
 
     def _silent(self, peer: Peer, now: int) -> None:
-        self.liveness.offline(peer, "did not ack a message in time", now)
+        self.liveness.offline(peer, "it did not acknowledge a message in time", now)
 
     def _look(self, now: int) -> None:
         """See who is heard: once in each ping interval, and more often while a peer is silent."""
         if self.audibility.unheard(now):
             for peer in [peer for peer in self.cluster_state.online() if not peer.far]:
-                self.liveness.offline(peer, "does not hear this node", now)
+                self.liveness.offline(peer, "it receives no frames from this host", now)
         self.reachability.listen(now)
         self.relay_routes.look(now)
 

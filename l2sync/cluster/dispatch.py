@@ -129,7 +129,7 @@ class FrameDispatcher:
         elif report is None:
             return False
         elif report.is_ahead(peer, self.cluster_state.broadcast_next):
-            reason = f"{peer.name!r} has received messages that this node does not remember sending"
+            reason = f"{peer.name!r} has received messages that this host has no record of sending"
             self.cluster_state.begin_anew(f"{reason}: was this host restored from a snapshot of its memory?")
         elif header.serial == peer.replay.highest and self.messenger.has_forgotten(peer, report):
             self.registrar.stream_fell_back(peer, now, report.nonce)

@@ -16,7 +16,7 @@ BROADCAST = b"\xff" * 6
 ETHERNET_HEADER = 14
 MINIMUM_PAYLOAD = 46
 """Shorter payloads are padded on the wire (IEEE 802.3, 4.2.3.3)."""
-SENDS_NOTHING = "no host gets what is sent by it; check the card (dmesg), its cable and its switch port"
+SENDS_NOTHING = "its frames reach no other host; check the card (dmesg), its cable and its switch port"
 """Reason and remedy for an interface that has a carrier, but whose frames don't get out."""
 REFUSING_S = 3.0
 """An interface that has refused all frames for so long is reported."""

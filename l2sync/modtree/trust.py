@@ -15,10 +15,10 @@ _SET_ID = 0o6000
 _CAPABILITY = b"security.capability"
 _POWERFUL = (b"security.", b"trusted.")
 _GROUP = (
-    "the set-group-id bit of a user's file: the user may be in that group on the other host only; "
-    "taken where privileged = true is configured"
+    "a user's file with the set-group-id bit is refused unless privileged = true, "
+    "since the user may not be in that group here"
 )
-_REMEDY = "not taken from other hosts unless privileged = true is configured"
+_REMEDY = "are refused unless privileged = true"
 
 
 def refusal(entry: Entry, before: Entry | None, kept: Callable[[bytes], bool] = lambda _: True) -> str | None:
@@ -32,7 +32,7 @@ def refusal(entry: Entry, before: Entry | None, kept: Callable[[bytes], bool] = 
     if entry.deleted or (before is not None and not before.deleted and _adds_nothing(entry, before, kept)):
         return None
     found = _what(entry, kept)
-    return f"{' and '.join(found)}: {_REMEDY}" if found else None
+    return f"{' and '.join(found)} {_REMEDY}" if found else None
 
 
 def borrowed_group(entry: Entry, before: Entry | None) -> str | None:
@@ -51,17 +51,17 @@ def borrowed_group(entry: Entry, before: Entry | None) -> str | None:
 def _what(entry: Entry, kept: Callable[[bytes], bool]) -> list[str]:
     found = []
     if entry.kind in (Kind.CHAR, Kind.BLOCK):
-        found.append("a device node")
+        found.append("device nodes")
     if entry.kind is Kind.FILE and entry.mode & _SET_ID:
         bits = [name for bit, name in ((0o4000, "set-user-id"), (0o2000, "set-group-id")) if entry.mode & bit]
-        found.append(f"the {' and '.join(bits)} bit{'s' if len(bits) > 1 else ''} of a file")
+        found.append(f"{' and '.join(bits)} files")
     powers = [key for key, _ in entry.xattrs if key.startswith(_POWERFUL) and kept(key)]
     if _CAPABILITY in powers:
         found.append("file capabilities")
     elif powers:
-        found.append(f"the attribute {powers[0].decode('utf-8', 'backslashreplace')}")
+        found.append(f"files with the attribute {powers[0].decode('utf-8', 'backslashreplace')}")
     if entry.uid == 0:
-        found.append("the owner root")
+        found.append("root's files")
     return found
 
 

@@ -68,7 +68,7 @@ class ClusterReports(Component):
                 self.ctx.notify("peer_misbehaves", "warning", peer=name, id=peer, reason=reason, count=count)
             case HearingChanged(text):
                 level = "warning" if text else "info"
-                self.ctx.notify("hearing_changed", level, reason=text or "all nodes hear each other again")
+                self.ctx.notify("hearing_changed", level, reason=text or "all hosts reach each other again")
             case FanOutChanged(before, after, text):
                 reason = text or "it works again"
                 self.ctx.notify("way_changed", "warning", before=before.value, now=after.value, reason=reason)

@@ -61,7 +61,7 @@ def _problems(info: SegmentsInfo) -> Iterator[str]:
         if not one.hosts:
             yield f"{one.name}: none of its hosts reaches the {info.coordinator}; see l2sync segments there"
         elif not one.bridge and not info.problem:
-            yield f"{one.name} has no bridge yet; one of its hosts takes over within the time session_s"
+            yield f"{one.name} has no bridge yet; one of its hosts takes over within session_s"
         elif one.bridge and not one.heard and number:
             places = [place for host in one.hosts if host.name == one.bridge for place in host.addresses]
             where = f"; if it runs, let {places[0]} through firewalls" if places else ""

@@ -101,5 +101,5 @@ def not_joined_text(tree: str) -> str:
     """Why a tree in the state "joining" waits, and the way out."""
     return (
         "has not joined the cluster yet, and sends nothing until a host that has the tree is ready; "
-        f"if none will come, `l2sync approve {tree}` goes on with the files here"
+        f"if none will come, `l2sync approve {tree}` starts the tree with this host's files"
     )

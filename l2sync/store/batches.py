@@ -128,7 +128,7 @@ class Batches:
 
         def step(now: Beneath) -> StagingResult | None:
             if self._of(key, now) is not batch:
-                return StagingResult([], dict.fromkeys(entries.paths, "its staging was interrupted"))
+                return StagingResult([], dict.fromkeys(entries.paths, "writing its received copy was interrupted"))
             try:
                 with directories:
                     next(steps)

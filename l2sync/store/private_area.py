@@ -62,13 +62,13 @@ def is_exposed(directory: int) -> bool:
 def check_empty(fd: int) -> None:
     """Raise NotOurs if a private directory holds something but has no marker: its owner isn't known."""
     if set(os.listdir(fd)) - {_HALF_MARKED}:
-        raise _not_ours(_path(fd), "is not empty, and has no marker of the agent")
+        raise _not_ours(_path(fd), "is not empty, and was not made by l2sync")
 
 
 def refusal(top: int, child: bytes, error: OSError) -> OSError:
     """The error to raise when the private directory could not be opened."""
     if error.errno in (errno.ENOTDIR, errno.ELOOP):
-        return _not_ours(_path(top, child), "is no directory")
+        return _not_ours(_path(top, child), "is not a directory")
     if error.errno == errno.EXDEV:
         return _not_ours(_path(top, child), "is on another file system")
     return error
@@ -76,7 +76,7 @@ def refusal(top: int, child: bytes, error: OSError) -> OSError:
 
 def _fault(status: os.stat_result, directory: bool, device: int) -> str | None:
     if directory and not stat.S_ISDIR(status.st_mode):
-        return "is no directory"
+        return "is not a directory"
     if not directory and not stat.S_ISREG(status.st_mode):
         return "is not a regular file"
     if status.st_uid != os.geteuid():

@@ -177,7 +177,7 @@ class TreeStore:
         self._batches.spares.clear()
         self._versions.records = RecordWriter()
         if self._batches.any_staged:  # until `health`, so that no later batch overtakes them
-            self.guard.suspended = "other users could reach its staged files, which are fetched again"
+            self.guard.suspended = "other users had access to the received files in .l2sync, so these are fetched again"
 
     def _restore_extras(self, beneath: Beneath) -> None:
         """Make the files of the private directory that the sync itself doesn't need."""

@@ -147,7 +147,7 @@ def test_a_root_that_cannot_be_closed_as_the_clusters_takes_no_files(made, direc
         os.chown(path, USER, USER)
     second.tree.chmod(0o755)
     made.start()
-    assert wait(lambda: files(second.tree) or "could not be closed" in str(second.status()))
+    assert wait(lambda: files(second.tree) or "could not be set" in str(second.status()))
     assert not files(second.tree) and "by hand" in str(second.status())
     second.tree.chmod(0o700)
     os.chown(second.tree, USER, USER)

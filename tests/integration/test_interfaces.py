@@ -118,7 +118,7 @@ HUNG = "tbf rate 8bit burst 1600 limit 100mb"
 """A queue that does not drain: the socket fills, and then refuses frames."""
 MUTE = "blackhole"
 """A queue that takes all frames, and drops them."""
-SENDS_NOTHING = "eth0: no host gets what is sent by it; check"
+SENDS_NOTHING = "eth0: its frames reach no other host; check"
 
 
 @contextmanager
@@ -172,7 +172,7 @@ def test_a_host_whose_only_interface_stops_sending_says_so(tmp_path: Path, qdisc
                 (first.tree / "fills the socket").write_bytes(Random(1).randbytes(size))
             # Then the host knows that it is alone, and why
             assert wait(lambda: SENDS_NOTHING in problems(first), 30)
-            first.ask_until(["alone: eth0: no host gets"], "status")
+            first.ask_until(["alone: eth0: its frames reach no"], "status")
             assert "interface_fails" in log(first) and "peer_offline" in log(first)
         # When it works again, then nothing is left of that
         cluster.flush()

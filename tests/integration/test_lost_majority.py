@@ -27,9 +27,7 @@ def test_a_workload_without_a_majority_is_reported_as_stopped(place: Path) -> No
         here.cut_power(third)
         assert wait(lambda: has("away") and has("redundancy"))
         assert "web2 is still a member of the quorum" in survivor.ask("forget", "web2").stdout
-        survivor.ask_until(
-            ["L2SYNC WARNING", "one more failure ends the quorum, which lacks web2"], "status", "--check"
-        )
+        survivor.ask_until(["L2SYNC WARNING", "the quorum lacks web2, and loses its majority"], "status", "--check")
 
         second.end()
         assert wait(lambda: shows("stopped: no majority"))

@@ -66,7 +66,7 @@ def test_a_log_of_two_hosts_is_named_and_pushes_no_deleted_file_out(place):
         check = b.ask("status", "--check")
         assert check.returncode == 1 and "app.log has 10 conflict copies" in check.stdout
         assert "app.conflict-" in b.ask("versions", str(b.tree / "app.log")).stdout
-        assert "busy files such as app.log are thinned" in " ".join(b.ask("status").stdout.split())
+        assert "files that change often, such as app.log, have" in " ".join(b.ask("status").stdout.split())
         assert b.ask("restore", str(b.tree / "report")).returncode == 0
         assert wait(lambda: (a.tree / "report").read_text() == "wanted")
         assert b.ask("resolve", "www", "--keep", "newest").returncode == 0

@@ -84,7 +84,7 @@ def test_a_mass_deletion_is_undone_by_a_peer_except_where_that_would_disclose(pa
     make_open(a.tree / "closed")
     pair.flush()
     done = a.ask("restore", "www")
-    assert done.returncode == 1 and "1 refused; closed/key: more users would get to it" in done.stderr, done
+    assert done.returncode == 1 and "1 refused; closed/key: more users could reach it" in done.stderr, done
     pair.flush()
     for agent in pair.agents:
         assert not (agent.tree / "closed/key").exists()

@@ -45,7 +45,7 @@ def test_a_tree_arrives_by_another_way_where_broadcast_is_throttled_and_status_s
     assert wait(lambda: segment(cluster)["way"] == "multicast"), segment(cluster)
     assert "broadcast is throttled" in str(segment(cluster)["suspects"])
     shown = " ".join(cluster.agents[0].ask("status", "--verbose").stdout.split())
-    assert "frames to all nodes: multicast" in shown and "storm control?" in shown
+    assert "frames to all nodes: multicast" in shown and "storm control" in shown
 
 
 def test_a_tree_arrives_from_node_to_node_where_neither_way_gets_through(cluster: Cluster) -> None:

@@ -47,7 +47,7 @@ def test_a_tree_that_is_not_privileged_takes_no_set_id_bit_and_nothing_of_roots(
     assert wait(lambda: (c.tree / "tool").exists() and (c.tree / "roots").exists())
     assert not (b.tree / "tool").exists() and not (b.tree / "roots").exists()
     assert "set-user-id" in failing(b)["tool"] and "root" in failing(b)["roots"]
-    assert wait(lambda: "web1 does not take" in reasons(a)), reasons(a)
+    assert wait(lambda: "web1 could not update" in reasons(a)), reasons(a)
     told = b.status()
     assert told is not None and not told["in_sync"] and told["trees"][0]["privileged"] is False
     tool.chmod(0o755)
@@ -115,6 +115,6 @@ def test_a_tree_that_only_sends_takes_nothing_and_says_so(cluster: Make) -> None
     (a.tree / "theirs").write_text("theirs")
     assert wait(lambda: (b.tree / "theirs").exists() and "theirs" in failing(s)), failing(s)
     assert not (s.tree / "theirs").exists() and 'direction = "send"' in failing(s)["theirs"]
-    assert wait(lambda: "takes no changes" in reasons(a)), reasons(a)
+    assert wait(lambda: "accepts no changes" in reasons(a)), reasons(a)
     (a.tree / "theirs").unlink()
     made.settle()

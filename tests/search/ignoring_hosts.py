@@ -266,7 +266,7 @@ class IgnoringWorld(World):
         others = (disk.view.get(path) for disk in self.record.disks)
         is_wanted = any(state is not None and not rules.hides(path, state) and state.kind != "dir" for state in others)
         is_wanted |= path in view and view[path].kind != "dir" and rules.hides(path, view[path])
-        if (is_wanted or reason.startswith("another host has replaced it")) and "not synced" in reason:
+        if (is_wanted or reason.startswith("its new owner or permissions")) and "not synced" in reason:
             for below, state in list(view.items()):
                 if path in (below, *ancestors(below)) and rules.hides(below, state):
                     self.excuse_difference(Exemption.IN_THE_WAY)

@@ -370,7 +370,7 @@ async def test_a_host_that_cannot_be_asked_is_never_said_to_be_the_same(nursery:
     world.run(10 * SECOND)
     report = await Bench(world, nursery, old="web1").diff()
     assert report.result == "incomplete"
-    advice = "upgrade it; it has last announced the same tree"
+    advice = "upgrade it; by its last report, its tree is the same"
     assert {one.node: (one.state, one.text) for one in report.hosts} == {
         "web1": ("not compared", f"its release doesn't know this request: {advice}"),
         "web2": ("not compared", f"it runs 0.2.0 or earlier: {advice}"),
@@ -479,7 +479,7 @@ async def test_the_status_names_the_first_paths_after_ten_seconds(nursery: trio.
     assert status.reasons == (*early.reasons, named), "a transfer that has stalled delays nothing"
     assert status.trees[0].differences[0].causes[0].code == "paused"
     calls = bench.calls
-    assert "another version of the tree" in (await bench.watch(25)).reasons[0]
+    assert "differs from this host (" in (await bench.watch(25)).reasons[0]
     assert bench.calls == calls, "nobody has asked"
     assert (await bench.watch(1, asks=True)).reasons == (named,)
     world.report(b, TreeResumed("www"))

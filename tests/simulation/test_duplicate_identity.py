@@ -53,7 +53,7 @@ def test_a_renamed_copy_keeps_out_of_the_tree_and_both_name_both() -> None:
     copy = copy_of(world, a, "web7")
     copy.disk.write(b"only on the copy", b"x", 9)
     world.start(copy)
-    assert world.run(20 * SECOND, lambda: "one identity" in paused(world, copy))
+    assert world.run(20 * SECOND, lambda: "are clones" in paused(world, copy))
     assert "web7 and web0" in paused(world, copy) and "state directory" in paused(world, copy)
     assert any("web0 and web7" in str(note.fields) for note in a.notes if note.event == "twin")
     world.write(a, b"goes on", b"1")
@@ -68,7 +68,7 @@ def test_a_copy_that_starts_over_with_a_state_of_its_own_is_a_node_like_any_othe
     copy = copy_of(world, a, "web7")
     copy.disk.write(b"f0", b"changed on the copy", 9)
     world.start(copy)
-    assert world.run(20 * SECOND, lambda: "one identity" in paused(world, copy))
+    assert world.run(20 * SECOND, lambda: "are clones" in paused(world, copy))
     world.kill(copy)
     copy.disk.index, copy.disk.counter, copy.disk.replica = {}, 0, world.rng.getrandbits(64)
     world.start(copy)
@@ -81,7 +81,7 @@ def test_the_copy_takes_part_once_the_original_is_gone() -> None:
     a, b = world.hosts
     copy = copy_of(world, a, "web7")
     world.start(copy)
-    assert world.run(20 * SECOND, lambda: "one identity" in paused(world, copy))
+    assert world.run(20 * SECOND, lambda: "are clones" in paused(world, copy))
     world.kill(a)
     world.run(5 * SECOND)
     world.write(copy, b"new", b"1")
@@ -127,5 +127,5 @@ def test_a_copy_offers_nothing_before_it_knows_who_is_there(seed: int) -> None:
     world.start(copy)
     world.run(SECOND)
     world.segment.drop_when = None
-    assert world.run(20 * SECOND, lambda: "one identity" in paused(world, copy) + paused(world, a))
+    assert world.run(20 * SECOND, lambda: "are clones" in paused(world, copy) + paused(world, a))
     assert b"only on the copy" not in contents(b) and b"only on the copy" not in contents(c)

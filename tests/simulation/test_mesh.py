@@ -153,7 +153,7 @@ def test_status_names_on_every_node_who_does_not_hear_whom() -> None:
     for host in world.hosts:
         text = told(host, world)
         assert "web1 and web2 do not hear each other" in text and "web1 and web3 do not hear each other" in text
-        assert "Relayed by web0" in text and "web2 and web3" not in text
+        assert "relayed by web0" in text and "web2 and web3" not in text
     world.segment.heal()
     world.run(4 * SECOND)
     assert not any(told(host, world) for host in world.hosts)

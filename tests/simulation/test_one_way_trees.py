@@ -299,7 +299,7 @@ def test_a_sender_takes_nothing_and_says_so(first: bool) -> None:
     told = status(world, s)
     assert not told.in_sync and "theirs" in {failure.path for failure in told.trees[0].failing}
     assert all('direction = "send"' in failure.reason for failure in told.trees[0].failing)
-    assert any("takes no changes" in reason for reason in status(world, a).reasons)
+    assert any("accepts no changes" in reason for reason in status(world, a).reasons)
     world.write(s, b"ours", b"newest")
     world.run(20 * SECOND)
     assert contents(s)[b"ours"] == b"newest" == contents(a)[b"ours"] == contents(b)[b"ours"]

@@ -38,7 +38,7 @@ def test_a_later_file_waits_for_a_closing_that_has_failed():
     world.write(a, b"other", b"public")
     world.run(20 * SECOND)
     assert contents(b).keys() == {KEY, b"other"}
-    assert failing(world, b)["d/new"] == f"d could not be closed as on the other host: {DENIED}"
+    assert failing(world, b)["d/new"] == f"the stricter permissions of d could not be set: {DENIED}"
     b.disk.cannot_apply.clear()
     settled(world, 90)
     assert b"d/new" in contents(b) and not pending(b)
@@ -52,7 +52,7 @@ def test_a_later_opening_waits_for_a_removal_that_has_failed():
     world.touch(a, a.disk.chmod(DIRECTORY, 0o755))
     world.run(20 * SECOND)
     assert b.disk.files[DIRECTORY].mode == 0o700
-    assert failing(world, b)["d"] == f"it is not opened to more users until d/key is in sync: {DENIED}"
+    assert failing(world, b)["d"] == f"its wider permissions wait until d/key is in sync: {DENIED}"
     b.disk.cannot_apply.clear()
     settled(world, 90)
     assert b.disk.files[DIRECTORY].mode == 0o755 and not pending(b)
@@ -66,10 +66,10 @@ def test_a_flush_says_why_a_link_waits():
     world.symlink(a, b"current", b"d")
     world.run(2 * SECOND)
     assert b"current" not in b.disk.files
-    assert failing(world, b)["current"] == f"its target lacks d/new: {DENIED}"
+    assert failing(world, b)["current"] == f"the link waits for d/new: {DENIED}"
     world.submit(a, FlushRequest(1))
     assert not world.run(2 * SECOND, lambda: 1 in a.answers)
-    assert f"its target lacks d/new: {DENIED}" in "; ".join(a.node.lacking("www"))
+    assert f"the link waits for d/new: {DENIED}" in "; ".join(a.node.lacking("www"))
 
 
 def deployed():

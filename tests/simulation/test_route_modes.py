@@ -83,7 +83,7 @@ def test_a_sender_leaves_broadcast_where_a_switch_throttles_it_and_says_what_it_
     world = stormy(broadcast_limit=100)
     throttled = copied(world)
     assert way(world.hosts[0]) == "multicast"
-    assert any("broadcast is throttled" in text and "storm control?" in text for text in suspects(world.hosts[0]))
+    assert any("broadcast is throttled" in text and "storm control" in text for text in suspects(world.hosts[0]))
     assert any(note.event == "way_changed" for note in world.hosts[0].notes)
     assert throttled < plain + 2
     settled(world)

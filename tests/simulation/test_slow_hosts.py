@@ -302,7 +302,7 @@ def test_bulk_data_avoids_a_limit_on_multicast_that_allows_bursts(receivers: int
     size, world = 8 * MB, cluster([FAST] * receivers, mtu=1500)
     limited(world)
     assert copy(world, world.hosts, size) < line_time(size, FAST) + 1
-    assert "broadcast is throttled" in diagnoses(world) and "storm control?" in diagnoses(world)
+    assert "broadcast is throttled" in diagnoses(world) and "storm control" in diagnoses(world)
     assert "web" not in diagnoses(world)
 
 

@@ -101,7 +101,7 @@ def test_who_was_away_for_longer_is_asked_and_brings_nothing_back() -> None:
     world = away(100)
     a, _, c = world.hosts
     told = asked(world, c)
-    assert "away for 100 days" in told and "remembered for 90" in told and "3 entries" in told
+    assert "away for 100 days" in told and "tombstone_days (90)" in told and "3 entries" in told
     assert "d/f0, d/f1, new on c" in told and "l2sync restore www" in told
     world.run(10 * SECOND)
     assert {b"d/f0", b"new on c"}.isdisjoint(contents(a)) and b"d/f0" in contents(c)
@@ -179,7 +179,7 @@ def test_a_lost_state_brings_nothing_back_and_is_asked() -> None:
     a, _, c = world.hosts
     world.start(c)
     told = asked(world, c)
-    assert "lost its state" in told and "1 entry here" in told and "d/f0" in told
+    assert "lost its index" in told and "1 entry here" in told and "d/f0" in told
     world.run(10 * SECOND)
     assert b"d/f0" not in contents(a)
     assert decide(world, c, Verdict.RESTORE).ok

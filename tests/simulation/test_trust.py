@@ -37,7 +37,18 @@ def test_a_refused_path_is_named_on_both_sides_and_others_arrive() -> None:
     assert listed.path == "tool" and "set-user-id" in listed.reason and "privileged = true" in listed.reason
     assert all(host.node is not None and not host.node.status(world.now).in_sync for host in (a, b))
     assert a.node is not None
-    assert [line for line in a.node.status(world.now).reasons if "web1 does not take tool" in line]
+    assert [line for line in a.node.status(world.now).reasons if "web1 could not update tool" in line]
+
+
+def test_the_origin_gives_its_count_of_refused_paths_as_a_lower_bound() -> None:
+    world = started(2)
+    a, b = world.hosts
+    unprivileged(world, b)
+    for number in range(120):
+        put(world, a, b"tool%03d" % number, b"#!", 0o4755)
+    world.run(5 * SECOND)
+    assert a.node is not None
+    assert any("web1 could not update tool000 and at least " in line for line in a.node.status(world.now).reasons)
 
 
 def test_a_later_harmless_version_ends_it() -> None:

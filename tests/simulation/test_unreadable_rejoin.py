@@ -88,7 +88,7 @@ def test_the_file_waits_for_a_decision_once_it_is_read(
         restart(world, host)
 
     assert os.listdir(a / "d") == ["kept"]
-    assert "may have been deleted on other nodes meanwhile: d/deleted" in host.node.trees["www"].question
+    assert "may have been deleted on other hosts meanwhile: d/deleted" in host.node.trees["www"].question
     assert decide(world, host, Verdict.RESTORE).ok
     world.converge()
     assert os.listdir(b / "d") == ["kept"] and host.node.trees["www"].stale_rejoin is None

@@ -67,7 +67,7 @@ class BrowseRequests:
         name, copy = await self._find_conflict(where)
         tree = self._driver.node.trees[name].tree
         if copy not in tree.conflicts:
-            raise Refusal("failed", f"{named_path(copy)} is no conflict copy: see l2sync conflicts")
+            raise Refusal("failed", f"{named_path(copy)} is not a conflict copy: see l2sync conflicts")
         current = standing_beside(tree, copy)
         return FileContent() if current is None else await self._read(name, current.path), await self._read(name, copy)
 

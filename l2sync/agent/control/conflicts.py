@@ -58,7 +58,7 @@ def copy_named(where: Named, copies: Iterable[ConflictCopy]) -> tuple[str, TreeP
         inside = copy.path[copy.path.rfind(COPY_AREA) :]
         if COPY_AREA in copy.path and any(way.endswith(inside) for way in (where.path, where.real)):
             return copy.tree, child_path(parent(TreePath(copy.of)), name(TreePath(copy.path)))
-    raise Refusal("failed", f"{display_path(where.word or where.path)} is no conflict copy: see l2sync conflicts")
+    raise Refusal("failed", f"{display_path(where.word or where.path)} is not a conflict copy: see l2sync conflicts")
 
 
 def wanted(conflicts: Iterable[Conflict], path: TreePath, keep: Keep = "both") -> Iterator[Conflict]:

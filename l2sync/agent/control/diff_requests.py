@@ -150,7 +150,7 @@ class DiffRequests:
         shared = self._node.trees[walk.tree]
         for peer, state in self._node.ctx.comparable(shared):
             if peer.name == walk.peer:
-                yield f"it has last announced {'the same' if state.digest == shared.digest else 'another'} tree"
+                yield f"by its last report, its tree {'is the same' if state.digest == shared.digest else 'differs'}"
 
     async def _serve(self, call: DiffCall) -> Page:
         if call.waits and call.top is not None:

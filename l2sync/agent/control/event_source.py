@@ -200,5 +200,5 @@ def _unpacked(known: bytes | None) -> Told:
     try:
         return {} if known is None else dict(_KNOWN.decode(known))
     except msgspec.DecodeError as error:
-        warn_unreadable(FILE_NAME, str(error), "the events of the current status are told again")
+        warn_unreadable(FILE_NAME, str(error), "events about the current status may be repeated")
         return {}

@@ -141,7 +141,7 @@ def _of_others(status: Status, now: float) -> Iterable[ProblemInfo]:
     for peer in status.peers:
         if peer.in_sync is False and peer.name not in excluded:
             lacks = lack_texts(one for tree in status.trees for one in tree.lacks if one.node == peer.name)
-            text = "; ".join(lacks) or f"the trees of {peer.name} differ from this node's"
+            text = "; ".join(lacks) or f"{peer.name} differs from this host"
             yield ProblemInfo("behind", text, node=peer.name)
 
 

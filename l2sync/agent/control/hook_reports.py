@@ -64,7 +64,9 @@ class HookReports:
             text = f"{count(self.configured, 'hook')} configured, but nothing runs them"
             yield ProblemInfo("hooks", f"{text}: l2sync check, then systemctl start l2sync-hooks")
         if self._last.fault:
-            yield ProblemInfo("hooks", f"the former hooks go on, because of a fault: {self._last.fault}")
+            yield ProblemInfo(
+                "hooks", f"the previous hooks stay in force, because the new ones have an error: {self._last.fault}"
+            )
         for hook in self._last.hooks:
             if hook.failures:
                 times = "" if hook.failures == 1 else f" {hook.failures:,} times"

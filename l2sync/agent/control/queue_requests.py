@@ -79,7 +79,7 @@ class QueueRequests:
         except QuorumError as error:
             unsure = error.unsure and not isinstance(query, RenewMessageQuery | QueuesQuery)
             unsure = unsure and not (isinstance(query, ReceiveMessageQuery) and not query.free)
-            told = f"{error}; it may have been done all the same" if unsure else str(error)
+            told = f"{error}; the request may still have succeeded" if unsure else str(error)
             # Who is told that it has failed may do it again.
             raise Refusal("no_majority" if error.no_majority or error.unsure else "failed", told) from None
 

@@ -72,7 +72,8 @@ def quorum_problems(
         if missing:
             remedy = "bring it back, or replace it: l2sync quorum add NODE, l2sync quorum remove NODE"
             yield ProblemInfo(
-                "redundancy", f"one more failure ends the quorum, which lacks {', '.join(missing)}; {remedy}"
+                "redundancy",
+                f"the quorum lacks {', '.join(missing)}, and loses its majority if one more member fails; {remedy}",
             )
 
 

@@ -163,7 +163,7 @@ class QuorumRequests:
         except QuorumError as error:
             # A request for a lock that may have been queued all the same ends by itself.
             unsure = error.unsure and isinstance(query, SetSettingQuery | QuorumMemberQuery)
-            told = f"{error}; the change may have been made all the same" if unsure else str(error)
+            told = f"{error}; the change may still have been made" if unsure else str(error)
             raise Refusal("no_majority" if error.no_majority or error.unsure else "failed", told) from None
 
     async def _answer(self, query: QuorumQuery) -> object:
@@ -205,7 +205,7 @@ class QuorumRequests:
     async def _add(self, node: str, timeout_s: float) -> None:
         """Add a member. If it is at a URL and can't be reached, say why."""
         if "://" in node and not is_url(node):
-            raise Refusal("failed", f"{node} is no URL of a host, such as http://10.0.0.9:10000, without a path")
+            raise Refusal("failed", f"{node} is not the URL of a host, such as http://10.0.0.9:10000, without a path")
         if is_url(node) and not self._gate.carrier.has_gate and self._calls(node):
             raise QuorumError(f"{node}: {self._gate.carrier.problem(node)}")
         try:
@@ -278,7 +278,7 @@ class QuorumRequests:
         node, status = name.removeprefix(BAN), self._client.member.status()
         if node != name and status is not None and node in [one.address for one in status.members]:
             remedy = f"first run l2sync quorum remove {quote(node)}"
-            return f"{node} is a member of the quorum, which has to lift the ban one day: {remedy}"
+            return f"{node} is a member of the quorum, and members cannot be banned by a setting: {remedy}"
         if name == DROP_KEY and (away := self._away()):
             return f"{', '.join(away)} may still use this key: wait until it is online, or run l2sync forget"
         return None

@@ -299,7 +299,7 @@ class _Conversation:
         """Send an answer, or say that too many wait for clients that don't take them."""
         server = self._server
         if len(answer) > _SHORT and not self._is_root and server.unsent + len(answer) > MOST_UNSENT:
-            answer = encode_line(failure("busy", "too many clients don't take their answers: try again"))
+            answer = encode_line(failure("busy", "too many clients are not reading their replies: try again"))
         server.unsent += len(answer)
         try:
             await self._stream.send_all(answer)
@@ -336,7 +336,7 @@ class _Conversation:
                 return status_for(reply, self._rights)
             return failure("starting" if self._server.soon else "waiting", self._server.why)
         if isinstance(query, HooksQuery) and not self._is_root:
-            return failure("refused", "only root can tell what the hooks do")
+            return failure("refused", "only root can report the state of the hooks")
         with trio.CancelScope() as self._busy:
             try:
                 if isinstance(query, ReloadQuery):
@@ -378,7 +378,9 @@ class _Conversation:
             if reply is not None:
                 return reply
             if isinstance(query, _NOT_REPEATED):
-                return failure("gone", "the agent has begun a new session; see l2sync status, and repeat the command")
+                return failure(
+                    "gone", "the agent has rejoined the cluster meanwhile; see l2sync status, and repeat the command"
+                )
 
 
 def is_root(client: trio.SocketStream) -> bool:

@@ -194,7 +194,8 @@ def _pauses(tree: TreeInfo, status: Status, told: Told) -> Iterator[tuple[Key, _
 def _failing(tree: TreeInfo, told: Told) -> Iterator[tuple[Key, _Fact]]:
     together = Key("trouble", tree.name, code="failing")
     if tree.failing_count > MOST_NAMED:
-        text = f"{tree.name}: {count(tree.failing_count, 'path')} fail, such as {named_path(tree.failing[0].path)}"
+        example = named_path(tree.failing[0].path)
+        text = f"{tree.name}: {count(tree.failing_count, 'path')} cannot be synced, such as {example}"
         yield together, _Fact("failing", text)
         return
     for one in tree.failing:

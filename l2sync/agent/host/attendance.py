@@ -39,7 +39,7 @@ class Attendance:
         self.expect, self.min_nodes = frozenset(expect), min_nodes
         self._state_dir = state_dir
         self._clock = clock
-        heard = state_dir and HEARD.load_or_warn(state_dir, "nodes that are away now are not missed")
+        heard = state_dir and HEARD.load_or_warn(state_dir, "hosts that are away now are not reported as away")
         self._heard = heard or {}  # nodes are recorded again when they come online
         self._here: dict[str, int] = {}
         """The online nodes, and since when each has been online (s since 1970)."""

@@ -29,7 +29,7 @@ def listen(path: Path, group: int | None, kind: socket.SocketKind = socket.SOCK_
     """
 
     def unusable(reason: str) -> ConfigError:
-        return ConfigError([Fault(str(path), "node.control_socket", reason, "name another place, or free this one")])
+        return ConfigError([Fault(str(path), "node.control_socket", reason, "set another path, or free this one")])
 
     listener = socket.socket(socket.AF_UNIX, kind)
     aside = path.with_name(f".{path.name[:20]}.{os.getpid()}")
@@ -38,7 +38,7 @@ def listen(path: Path, group: int | None, kind: socket.SocketKind = socket.SOCK_
             raise unusable("another agent answers there")
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         if path.exists() and not path.is_socket():
-            raise unusable("a file that is no socket is there")
+            raise unusable("a file that is not a socket is there")
         aside.unlink(missing_ok=True)
         listener.bind(str(aside))
         if group is not None:

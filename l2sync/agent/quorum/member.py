@@ -292,7 +292,7 @@ class QuorumMember:
             self.counters["quorum_masters"] += 1
             self._log.info("quorum_master", master=master)
         elif self.status() is not None:
-            self._log.warning("quorum_no_master", reason="the last one was not heard for a second")
+            self._log.warning("quorum_no_master", reason="the last master has been silent for a second")
 
     # --- the log ----------------------------------------------------------------------------------
 

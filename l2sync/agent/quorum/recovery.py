@@ -125,7 +125,7 @@ def _refuse_if_majority_answers(member: QuorumMember) -> None:
     if others := ", ".join(name for name in status.here if name != member.name):
         raise QuorumError(
             "a majority of the members answers, so the quorum may work without this host: see l2sync quorum status "
-            f"on {others}; to recover all the same, first stop l2sync there"
+            f"on {others}; to recover anyway, first stop l2sync there"
         )
 
 

@@ -231,7 +231,7 @@ class TreeWatch:
     def owed(self) -> str | None:
         """The scans that are pending after all reports up to now, in words; None if there are none."""
         heard = self.hear()
-        return summary(self.scheduler, self._clock()) or (None if heard else "reports of changes are being read")
+        return summary(self.scheduler, self._clock()) or (None if heard else "scanning for changes")
 
     def scanned_until(self) -> int | None:
         """The time before which all writes were scanned and reported to the node (ns); None if that is unknown now."""
@@ -330,7 +330,7 @@ class TreeWatch:
             assert self.watcher is not None
             self._log.warning(
                 "watch_overflow",
-                reason="the kernel's queue of reports overflowed; the whole tree is scanned",
+                reason="the kernel's queue of file events overflowed; the whole tree is scanned",
                 remedy=f"raise {self.watcher.queue_limit} with sysctl if this is frequent",
             )
         self._warn_of_limit()

@@ -42,13 +42,13 @@ def summary(scheduler: Scheduler, now: int) -> str | None:
     elif open_files:
         parts.append(f"{len(open_files)} files wait until they are closed: {_names(open_files)}")
     if unscanned := {path: one for path, one in others.items() if one.reason is not Reason.ORDERED}:
-        count = "1 reported change is" if len(unscanned) == 1 else f"{len(unscanned)} reported changes are"
+        count = "1 change is" if len(unscanned) == 1 else f"{len(unscanned)} changes are"
         failed = (f", such as {_name(path)}: {one.error}" for path, one in unscanned.items() if one.failures)
         deferred = (f", such as {_name(path)}: it is {_state(one)}" for path, one in unscanned.items() if one.deferral)
         parts.append(f"{count} still to be scanned{next(failed, '') or next(deferred, '')}")
     if held := [path for path, change in scheduler.held.changes.items() if change.moment is not None]:
         parts.append(f"{_names(held)} {'waits' if len(held) == 1 else 'wait'} for {_awaited(scheduler)}")
-    return "; ".join(parts) or ("changes are being reported" if scheduler.held else None)
+    return "; ".join(parts) or ("scanning for changes" if scheduler.held else None)
 
 
 def explain(scheduler: Scheduler, top: TreePath, now: int) -> str | None:

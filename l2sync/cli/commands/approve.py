@@ -73,7 +73,7 @@ def _ask(client: Client, word: str) -> None:
     if held:
         say(map(held_text, held))
         whole = any(one.whole for one in held)
-        question = "Make all nodes like this tree, deletions included?" if whole else "Delete these files on all nodes?"
+        question = "Make all hosts like this tree, deletions included?" if whole else "Delete these files on all hosts?"
         if not click.confirm(question):
             raise click.exceptions.Exit(Code.NO)
 

@@ -28,7 +28,7 @@ def details(status: Status) -> Iterable[Block]:
         yield Text(f"free space: {', '.join(f'{tree.name} {room(tree)}' for tree in status.trees)}", "dim")
     names = [tree.name for tree in status.trees if tree.privileged is False]
     if names:
-        what = "set-id bits, devices, file capabilities and files of root are not taken from other hosts"
+        what = "root's files, set-id bits, devices and file capabilities from other hosts are refused"
         yield Text(f"not privileged ({', '.join(names)}): {what}", "dim")
     yield Text()
     yield _traffic(status.counters)

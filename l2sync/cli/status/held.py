@@ -21,8 +21,8 @@ def choices(tree: TreeInfo) -> Iterable[str]:
     """The two commands that decide what happens to it."""
     holders = ", ".join(dict.fromkeys(one.by for one in tree.held if one.whole))
     if holders:
-        yield f"to take the content of the other nodes: l2sync restore {tree.name}"
-        yield f"to make all nodes like {holders}, deletions included: l2sync approve {tree.name}"
+        yield f"to fetch the other hosts' files: l2sync restore {tree.name}"
+        yield f"to make all hosts like {holders}, deletions included: l2sync approve {tree.name}"
     elif tree.held:
         yield f"to restore the files: l2sync restore {tree.name}"
-        yield f"to delete them on all nodes: l2sync approve {tree.name}"
+        yield f"to delete them on all hosts: l2sync approve {tree.name}"

@@ -117,4 +117,4 @@ def suspect(way: FanOut, verdict: ProbeResult, names: Iterable[str], rate: float
     if way in verdict.nothing and not rate:
         return f"no {way.value} gets through on this segment: does a switch filter it?"
     limit = f" to about {max(1, round(rate / 1000)):,} kbit/s" if rate is not None else ""
-    return f"{way.value} is throttled on this segment{limit}: storm control?"
+    return f"{way.value} is throttled on this segment{limit}: check the switch's storm control"

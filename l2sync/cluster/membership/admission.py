@@ -70,7 +70,7 @@ class Admission:
         """Tell a peer that its session reuses serials: its host was restored from a snapshot of its memory."""
         if not self._may_say(peer.name, now):
             return
-        text = f"{peer.name!r} reuses serials: was its host restored from a snapshot of its memory?"
+        text = f"{peer.name!r} repeats packet numbers: was its host restored from a snapshot of its memory?"
         self._say(DieReason.BEHIND, peer.session, echo, text)
         self.cluster_state.counters["behind"] += 1
         self.cluster_state.report(Warned(text))

@@ -306,7 +306,7 @@ class Membership(Component):
             self.liveness.online(peer, told.base, now)
             self.messenger.tell_base(peer, now)
         elif peer.broadcast_in is not None and peer.broadcast_in.jump(told.base):
-            self.liveness.offline(peer, "its stream has a gap", now)
+            self.liveness.offline(peer, "some of its messages were lost", now)
             self.liveness.online(peer, told.base, now)
             self.messenger.tell_base(peer, now)
         elif doubted:
@@ -365,7 +365,7 @@ class Membership(Component):
         for session in self.cluster_state.unanswered:
             peer = self.cluster_state.sessions.get(session)
             if peer is not None and peer.state is PeerState.ONLINE:
-                self.liveness.offline(peer, "does not answer our register", now)
+                self.liveness.offline(peer, "it does not answer this host's request to join", now)
             else:
                 self.messenger.settle(session, now)
         self.cluster_state.unanswered.clear()

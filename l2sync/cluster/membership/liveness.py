@@ -120,7 +120,7 @@ class Liveness:
 
     def bye(self, peer: Peer, message: Bye, now: int) -> None:
         """Handle a goodbye: the peer goes offline, and its session has ended."""
-        self.offline(peer, message.text or "said goodbye", now, orderly=True)
+        self.offline(peer, message.text or "its agent has stopped", now, orderly=True)
         self.cluster_state.retire(peer.session, now)
 
     def announce(self, trees: tuple[TreeState, ...], now: int) -> None:

@@ -49,7 +49,7 @@ class PeerTable:
             self.cluster_state.counters["names_refused"] += 1
             return None
         for peer in namesakes:
-            self._liveness.offline(peer, "came back in a new session", now)
+            self._liveness.offline(peer, "its agent has restarted", now)
             self.cluster_state.retire(peer.session, now)
             self._free_id(peer)
         if holder is not None and holder.name != name:
@@ -144,7 +144,7 @@ class PeerTable:
 
     def lose_id(self, peer: Peer, now: int) -> None:
         """Take a peer's id away, because another holds it. Its session stays known: it may go on under a new id."""
-        self._liveness.offline(peer, "lost its id", now)
+        self._liveness.offline(peer, "it is joining the cluster again", now)
         self._free_id(peer)
         peer.id = NOID
 
@@ -154,7 +154,7 @@ class PeerTable:
 
     def rename(self, peer: Peer, node: int, now: int) -> None:
         """Give a peer another id. It goes offline, and has to come online again under the new one."""
-        self._liveness.offline(peer, "took another id", now)
+        self._liveness.offline(peer, "it has joined again with another id", now)
         self._free_id(peer)
         peer.id, peer.since = node, now
         self.cluster_state.peers[node] = peer

@@ -123,7 +123,7 @@ class Registrar:
         the peer registers again with a new one. ``nonce``: the peer's current one, if that frame has it.
         """
         self._admission.behind(peer, nonce or peer.nonce, now)
-        self._membership.liveness.offline(peer, "its stream has fallen back", now)
+        self._membership.liveness.offline(peer, "its message numbers have gone backwards", now)
 
     def _may_take(self, header: Header, message: Register, now: int, address: bytes | None) -> bool:
         """Whether a session may take the id that it registers; if two want one id, `_keeps` decides."""

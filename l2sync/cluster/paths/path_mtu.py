@@ -122,7 +122,7 @@ class PathMtu(Component):
                 said = f"frames of more than {path.confirmed} bytes do not reach {peer.name}"
                 told.append(f"{said}, though its MTU is {peer.mtu}: does a switch drop them?")
             elif peer.mtu and peer.mtu < self.mtu:
-                told.append(f"{peer.name} takes frames of {peer.mtu} bytes at the most: its MTU is smaller than here")
+                told.append(f"{peer.name} accepts frames of at most {peer.mtu} bytes: its MTU is smaller than here")
         return told
 
     def _fit(self, peer: Peer) -> None:

@@ -32,6 +32,7 @@ _KNOWN_FOR = SECOND
 """The time (ns) after which every node that can hear a new peer has heard it."""
 _EVERY = 200 * MS
 _SAID_AFTER = 5 * SECOND
+_CAUSES = "check for client isolation, a private VLAN, or a cable that works one way"
 _MOST_SAID = 5
 Tree = Mapping[int, int]
 """The relay tree of one sender: for the id of the sender and of each relay, a bit mask of the ids that it reaches."""
@@ -224,9 +225,9 @@ class RelayRoutes(Component):
     def _why(self) -> str:
         between = {parent for source, tree in self._trees.items() for parent in tree if parent != source}
         if not between:
-            return "client isolation, a private VLAN, or a cable that works one way?"
+            return _CAUSES
         names = self._names(between)
-        return f"client isolation, a private VLAN, or a cable that works one way? Relayed by {names}"
+        return f"{_CAUSES}; meanwhile relayed by {names}"
 
     def _names(self, nodes: Iterable[int]) -> str:
         known = {

@@ -59,7 +59,7 @@ _IFF_UP = 0x1
 _IFF_RUNNING = 0x40
 
 _DOWN = frozenset({errno.ENETDOWN, errno.ENXIO, errno.ENODEV, errno.ENETUNREACH, errno.EBADF})
-_NO_INTERFACE = "there is no such interface (l2sync check names those there are)"
+_NO_INTERFACE = "there is no such interface (l2sync check lists the interfaces)"
 _FULL = frozenset({errno.EAGAIN, errno.ENOBUFS})
 
 
@@ -360,7 +360,7 @@ class PacketLink:
             reason = "the interface is down" if error.errno == errno.ENETDOWN else _NO_INTERFACE
             return LinkDown(self.interface, reason)
         if error.errno == errno.EMSGSIZE:
-            return FrameTooLong(f"{self.interface}: {length} bytes are more than the interface takes now")
+            return FrameTooLong(f"{self.interface}: {length} bytes exceed the interface's MTU")
         return error
 
 

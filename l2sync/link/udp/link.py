@@ -105,7 +105,7 @@ class UdpLink:
             destinations = (one.endpoint,) if (one := self.neighbors.by_id.get(address)) else ()
         taken = self._replicate(fitting, destinations) if fitting else 0
         if taken == len(fitting) < len(payloads):
-            raise FrameTooLong(f"{self.interface}: {len(payloads[taken])} bytes are more than the interface takes now")
+            raise FrameTooLong(f"{self.interface}: {len(payloads[taken])} bytes exceed the interface's MTU")
         return taken
 
     def _replicate(self, payloads: Sequence[bytes], destinations: Sequence[Endpoint]) -> int:

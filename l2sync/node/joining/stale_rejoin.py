@@ -53,7 +53,7 @@ class StaleRejoin:
         names = ", ".join(display_path(path) for path in sorted(self.extras)[:_NAMED])
         more = f" and {count - _NAMED:,} more" if count > _NAMED else ""
         what = "1 entry here" if count == 1 else f"{count:,} entries here"
-        return f"{self.why}; {what} may have been deleted on other nodes meanwhile: {names}{more}"
+        return f"{self.why}; {what} may have been deleted on other hosts meanwhile: {names}{more}"
 
     def sift(
         self, tree: ModTree, paths: Iterable[TreePath], lacking: set[TreePath], replica: int, first: bool = False

@@ -47,9 +47,9 @@ class VersionMismatches:
             return ()
         _, version, address = self._heard
         if version == VERSION | CROSSED:
-            return (f"the host at {address} brings frames of other segments; {_NAME_SEGMENT}",)
+            return (f"the host at {address} forwards frames from other segments; {_NAME_SEGMENT}",)
         return (f"the host at {address} uses protocol version {version}, this one uses {VERSION}; {_REMEDY}",)
 
 
-_REMEDY = "nodes join only nodes of the same version: install the same release of l2sync on all hosts"
+_REMEDY = "they cannot sync: install the same release of l2sync on all hosts"
 _NAME_SEGMENT = "if the cluster has several, set `segment` under [cluster] on this host, too"

@@ -126,7 +126,7 @@ class DiffSide:
     ) -> None:
         shared, peer = ctx.by_tag.get(tag), next((peer for peer in ctx.online() if peer.name == peer_name), None)
         if shared is None:
-            raise CannotCompare("it does not have the tree, or with other options")
+            raise CannotCompare("it does not have the tree, or has it with other options")
         if peer is None or not _knows_part(shared, peer):
             raise CannotCompare(f"it does not know yet which paths {peer_name} has")
         if shared.outage is not None or shared.first:
@@ -194,7 +194,7 @@ class DiffSide:
         shared, entry = self._shared, self._view.entry_digest(path)[:_DIGEST]
         causes = tuple(islice(self._causes(path), MAX_CAUSES))
         if shared.sends_only and not causes:
-            causes = (self._cause("send_only", "takes no changes of other hosts (direction = send)"),)
+            causes = (self._cause("send_only", "accepts no changes from other hosts (direction = send)"),)
         if path in self._unscanned.paths or shared.path_failures.without_content(path):
             return Sketch(entry, None, causes=causes)
         local = shared.local_only.known.get(path)

@@ -33,7 +33,7 @@ from .diff_side import (
 _PLACES_PER_PATH = 50
 _MIN_PLACES = 2000
 """A walk visits at most so many places, and `_PLACES_PER_PATH` for each path that it may list."""
-_PENDING = Cause("pending", "not exchanged yet; neither host reports an obstacle")
+_PENDING = Cause("pending", "not synced yet; neither host reports a problem")
 _MALFORMED = "its reply is malformed"
 _Place = tuple[TreePath, str | None]
 

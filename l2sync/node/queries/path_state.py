@@ -79,7 +79,7 @@ class PathState:
                 continue
             what = f"from {self.ctx.name_of(batch.peer)}" + _how_many(mine, path)
             if batch.staged:
-                what += ", complete, waiting to be put in place with the others"
+                what += ", complete, and waits for the other files of its batch"
             elif batch.batch_receiver is not None:
                 missing = sum(b - a + 1 for a, b in batch.batch_receiver.missing_ranges())
                 what += f", {missing} chunks of its batch are still missing"

@@ -39,7 +39,7 @@ from .path_state import listed
 MAX_LOCKS = 64
 """The most locks that users of this node can hold at a time. Peers limit the locks of each node, too."""
 MAX_LOCK_PATHS = 1000
-OTHER_VERSION = "has another version of the tree"
+OTHER_VERSION = "differs from this host"
 _MOST_MADE_SURE = 1000
 """The most paths that are scanned again before a flush fails because of them. One that still differs is enough."""
 
@@ -155,7 +155,7 @@ class Requests(Component):
             lift = f"{command_to_lift(name, record.by)}; if there is no quorum any more: l2sync unban --all"
             return f"{name} is banned {ordered(name, record.by)}; to lift the ban: {lift}"
         if not self.ctx.cluster.ban(name, banned, now):
-            return f"a later decision about {name} exists already: try again"
+            return f"another host has just banned or unbanned {name}: try again"
         return ""
 
     def _lift_all(self, now: int) -> str:
@@ -295,7 +295,7 @@ class Requests(Component):
         if not self.ctx.cluster.lock_manager.unagreed:
             return []
         return [
-            f"{peer.name} sees other nodes than {self.ctx.name} does; locks wait until they agree"
+            f"{peer.name} and {self.ctx.name} disagree on which hosts are online; locks wait until they agree"
             for peer in self.ctx.cluster.lock_manager.dissenting()
         ]
 
@@ -320,14 +320,16 @@ class Requests(Component):
             return f"lacks {entries_text(self.outgoing_batches.pending(shared))} still to be sent"
         flags = next((state.state for other, state in self.ctx.comparable(shared) if other.id == peer), 0)
         if flags & TreeFlag.SENDS:
-            return "takes no changes of other hosts (direction = send)"
+            return "accepts no changes from other hosts (direction = send)"
         if refused := self.outgoing_batches.refused_paths.first(shared, peer):
             path, reason, count = refused
-            which = named_path(path) + (f" and {count - 1} more" if count > 1 else "")
-            return f"does not take {which}: {reason}"
+            # A peer's reply names only the first paths that have failed in a batch.
+            which = named_path(path) + (f" and at least {count - 1} more" if count > 1 else "")
+            return f"could not update {which}: {reason}"
         if shared.sends_only:
-            return "has changes that are not taken here (direction = send)"
-        return f"{OTHER_VERSION} ({entries_text(entries)} there, {shared.ignored.compared.alive:,} here)"
+            return "has changes that this host does not accept (direction = send)"
+        sizes = f"{entries_text(entries)} there, {shared.ignored.compared.alive:,} here"
+        return f"{OTHER_VERSION} ({sizes}); `l2sync diff {shared.name}` lists the paths"
 
 
 def _not_applied(shared: SharedTree) -> list[str]:

@@ -45,7 +45,7 @@ from .up_to_date import up_to_date
 
 _FAILING_TOLD = 100
 _NOT_OPENED = ("bad_forged", "bad_unknown_key")
-_ANOTHER_KEY = "frames arrive that this node's key cannot open: do all hosts have the same key file?"
+_ANOTHER_KEY = "frames arrive that this host cannot decrypt: do all hosts have the same key file?"
 
 
 class StatusBuilder:

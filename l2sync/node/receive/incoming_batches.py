@@ -28,7 +28,7 @@ from .staging_requests import StagingRequests
 _MOST_BATCHES_PER_PEER = 64
 _SPANS_AT_ONCE = 8
 """The memory budget is checked after so many spans, because each may unpack to 1 MiB."""
-_NO_BASE = "it came as a patch of an entry that is not known here; it will be sent in full"
+_NO_BASE = "only the difference from a version that this host lacks was sent; it will be sent in full"
 
 
 class IncomingBatches(Component):

@@ -35,10 +35,10 @@ class DuplicateIdentities(Component):
 
     def _notice(self, shared: SharedTree, peer: Peer) -> None:
         yields = self.ctx.cluster.id > peer.id
-        copy, original = (self.ctx.name, peer.name) if yields else (peer.name, self.ctx.name)
+        copy = self.ctx.name if yields else peer.name
         reason = (
-            f"{self.ctx.name} and {peer.name} have one identity, as a host and its copy: {copy} pauses the tree; "
-            f"delete the state directory on whichever is the copy of {original}, and restart its agent"
+            f"{self.ctx.name} and {peer.name} are clones with the same state, so the tree is paused on {copy}; "
+            f"on the one that was cloned from the other, delete the state directory and restart the agent"
         )
         if yields:
             shared.holds.duplicate_identity = (peer.session, reason)

@@ -70,7 +70,7 @@ def check_incoming(ctx: Context, shared: SharedTree, entries: Iterable[Entry]) -
     # A running copy of this host writes in the same lineage. `DuplicateIdentities` reports that.
     if rolled_back and not shared.rollback_logged and ctx.acquainted() and not _has_twin(ctx, shared):
         shared.rollback_logged = True
-        reason = "other nodes know writes of this node that its index lacks: was a snapshot or a backup restored?"
+        reason = "other hosts have changes from this host that its index lacks: was a snapshot or a backup restored?"
         ctx.notify("index_rolled_back", "warning", tree=shared.name, reason=reason)
 
 

@@ -19,7 +19,7 @@ from l2sync.node.base.per_tree import PerTree
 from l2sync.node.joining.stale_rejoin import StaleRejoin
 from l2sync.node.tree.shared_tree import SharedTree
 
-_LOST = "this node has lost its state"
+_LOST = "this host has lost its index of the tree"
 _EVERY = 3600
 """Seconds between two records of the time when a tree was last in sync."""
 _GAP = 600
@@ -84,7 +84,7 @@ class TombstoneGc(Component):
             last_in_sync = memory.last_in_sync_s
             if not _rejoins_whole(shared) and last_in_sync is not None and wall - last_in_sync > days * DAY_S:
                 gone = (wall - last_in_sync) // DAY_S
-                away = f"this node was away for {gone} days, and deletions are remembered for {days}"
+                away = f"this host was away for {gone} days, longer than tombstone_days ({days})"
                 self._begin(shared, StaleRejoin(away, lost=False))
             if shared.scanned and shared.paused is None and shared.stale_rejoin is None and wall >= memory.forget_at:
                 memory.forget_at = wall + DAY_S
@@ -122,7 +122,7 @@ class TombstoneGc(Component):
             return
         last, wall = self._memories[shared].last_in_sync_s, self.ctx.wall
         if shared.stale_rejoin is not None:
-            self.ctx.notify("probation_over", tree=shared.name, reason="this node has nothing that the others lack")
+            self.ctx.notify("probation_over", tree=shared.name, reason="this host has no files that the others lack")
             self._end_rejoin(shared)
         elif shared.setup.suspect and shared.setup.suspect != shared.unread:
             self._end_rejoin(shared)  # paths were read, and had nothing new

@@ -233,7 +233,7 @@ class NearReceivers:
             way = "multicast" if cluster_state.underlay.is_udp_only else cluster_state.way.value
             lines.append(
                 f"{way} is throttled on this segment to about {_mbits(limit)}, "
-                "so large changes go from node to node: storm control?"
+                "so large changes go from host to host: check the switch's storm control"
             )
         return lines
 

@@ -14,7 +14,7 @@ from .outgoing_batch import OutgoingBatch
 
 _MOST_REFUSED = 1000
 """Limit of the paths that are kept of one peer."""
-_WAITS = "it has arrived there, and waits for other changes"
+_WAITS = "it has arrived there, but waits for other changes"
 
 
 def is_fault(reason: str) -> bool:

@@ -25,28 +25,28 @@ class Reason(Enum):
     """Why an entry waits. The value is the sentence for users; ``{blocker}`` and ``{error}`` are as in `Wait`."""
 
     FAILED = "{error}"
-    REFUSED = 'changes of other hosts are not taken here: direction = "send"'
+    REFUSED = 'this host accepts no changes from other hosts: direction = "send"'
     IN_USE = IN_USE
     CHANGED = "it, or a directory above it, was changed here meanwhile"
-    HELD = "it would undo a change that is held with a mass deletion"
-    RELAYED = "it came from a partial host, and waits for the host that wrote it"
+    HELD = "it waits until the held mass deletion is approved or restored"
+    RELAYED = "it came from a host that excludes a part of the tree, and waits for the host that wrote it"
     CATCH_UP = "it follows older changes, which this host is fetching"
     DIRECTORY = "the directory above it has not arrived yet"
-    CLOSING = "{blocker} is not yet closed as on the other host"
-    COMPARISON = "it is not opened to more users until its content is compared"
-    OPENING = "it is not opened to more users until {blocker} is in sync"
+    CLOSING = "it waits for the stricter permissions of {blocker}"
+    COMPARISON = "its wider permissions wait until its content is compared"
+    OPENING = "its wider permissions wait until {blocker} is in sync"
     NEW_NAME = "its deletion waits for the new name {blocker}"
-    TARGET = "its target lacks {blocker}"
+    TARGET = "the link waits for {blocker}"
     LINK = "its deletion waits for the link {blocker}, which still leads to it"
     ORDER = "it follows the older change of {blocker}"
     NOT_EMPTY = "the directory that it replaces still has content"
     CONTENT = "its content is being fetched again"
-    NEXT_COMMIT = "it is part of the next commit"
+    NEXT_COMMIT = "it is applied next"
 
 
 _AFTER_FAULT = {
     Reason.DIRECTORY: "the directory above it could not be made",
-    Reason.CLOSING: "{blocker} could not be closed as on the other host",
+    Reason.CLOSING: "the stricter permissions of {blocker} could not be set",
 }
 FAULTS = frozenset({Reason.FAILED, Reason.REFUSED, Reason.IN_USE})
 """The reasons that are an entry's own fault. It is tried again when its wait is over, however often it is sent."""

@@ -265,7 +265,7 @@ class SharedTree:
         if (reason := self.stale_rejoin.reason if self.stale_rejoin is not None else None) is None:
             return None
         restore = f"`l2sync restore {self.name}` moves them to .l2sync/aside"
-        return f"{reason}; `l2sync approve {self.name}` sends them to all nodes, {restore}"
+        return f"{reason}; `l2sync approve {self.name}` sends them to all hosts, {restore}"
 
     @property
     def digest(self) -> bytes:

@@ -65,6 +65,7 @@ from .touched_directories import TouchedDirectories
 from .unshare import SharedInodes
 from .unsynced_entries import UnsyncedEntries
 
+_IN_THE_WAY = "a socket, FIFO, device or ignored file is in the way: move it away"
 _UNLINKED = b""
 """Stands for the staged name of a follower whose leader can't be linked into the staging area."""
 
@@ -294,7 +295,9 @@ class Applier:
             if entry.kind is Kind.SOCKET:
                 self.outcomes.refuse(entry.path, "sockets are not synced")
             elif entry.kind in SPECIAL and not self._special:
-                self.outcomes.refuse(entry.path, "FIFOs and devices are not synced here: see the option devices")
+                self.outcomes.refuse(
+                    entry.path, "FIFOs and devices are not synced on this host: set devices = true for the tree"
+                )
             elif entry.path in gone and not entry.deleted:
                 self.outcomes.change(job)
             elif known is not None and _unseen_version(known, entry):
@@ -363,7 +366,7 @@ class Applier:
             if self._ignore.in_force().covers(job.path, job.entry.kind):
                 self.outcomes.change(job)  # it was planned before the node had heard of the rule
             else:
-                self.outcomes.fail(job, "something that is not synced is there")
+                self.outcomes.fail(job, _IN_THE_WAY)
         elif verdict is Precondition.CHANGED:
             self.outcomes.change(job)
             if job.path != ROOT and self._has_writer(job):
@@ -554,7 +557,7 @@ class Applier:
             if wanted is None or row is None or row.kind is not Kind.DIR or not covers(job.path, path):
                 continue
             if lets_more_through(Access.of(wanted), indexed_access(row)):
-                raise self._delayed_by(path, f"{display_path(path)} is closed")
+                raise self._delayed_by(path, f"{display_path(path)} has its stricter ones")
         # As the node has ordered the stages: what is no opening there precedes the files, which then wait for it.
         for path in self._outdated if opens(job.before, job.entry) else ():
             if not covers(job.path, path) or opened_level([before], [after], indexed_access(self.known[path])) is None:
@@ -563,7 +566,7 @@ class Applier:
                 raise self._delayed_by(path, f"{display_path(path[len(job.path) :].lstrip(b'/'))} is in sync")
 
     def _delayed_by(self, path: TreePath, until: str) -> Exception:
-        return Raced() if path in self._result.changed else _Delayed(f"it is not opened to more users until {until}")
+        return Raced() if path in self._result.changed else _Delayed(f"its wider permissions wait until {until}")
 
     def _is_kept(self, job: Job) -> bool:
         """Whether what a job replaces becomes a kept version."""

@@ -14,12 +14,12 @@ from l2sync.modtree.rights_version import was_confined
 _WARNING_LIFETIME = 24 * 3600 * SECOND
 _MAX_NAMED = 10
 _CONFINED = (
-    "lost the access that a directory above had withheld, when another host opened it: "
+    "restricted, so that the wider permissions which another host gave to a directory above don't expose them: "
     "to share them, run chmod on this host; this warning ends after a day"
 )
 _SHOWN = (
-    "another host has opened a directory above, and more users can get to these mounts or hard links, which are not "
-    "synced: if that is wrong, run chmod on this host"
+    "more users can now reach these mounts or hard links, which are not synced, because another host gave a "
+    "directory above wider permissions: if that is wrong, run chmod on this host"
 )
 
 

@@ -42,8 +42,8 @@ ONLY_IGNORED = "the directory contains files that are not synced"
 """The reason if nothing but ignored files keeps a directory from being removed."""
 _Child = tuple[TreePath, os.stat_result, bytes | None]
 _HOLDS_MORE = (
-    "another host has replaced it, and it contains files that are not synced or don't belong to its new owner: "
-    "move them, or set owner and mode by hand"
+    "its new owner or permissions could expose files in it that are not synced or belong to another user: "
+    "move those out, or run chown and chmod on it by hand"
 )
 
 
@@ -194,7 +194,7 @@ class CommitDirectories:
             above = self._exposed_by(job.path, Access.of(entry)) if widens else None
             if above is not None and not self._is_awaited(before, entry):
                 if is_suspended:
-                    raise Unsynced(f"it is not opened to more users until {display_path(above)} is closed")
+                    raise Unsynced(f"its wider permissions wait until {display_path(above)} has its stricter ones")
                 self.suspended[job.path] = before
                 self._pending[job.path] = Access.of(entry)
                 return False

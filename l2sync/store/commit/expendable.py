@@ -60,7 +60,7 @@ def _remove(
         raise OSError(errno.ENAMETOOLONG, "ignored directories in it are nested too deeply to be removed")
     with opened(open_beneath(above, child, DIRECTORY)) as directory:  # of no other file system
         if is_transit(child, status := os.fstat(directory)):
-            raise OSError(errno.EBUSY, f"a user's file may wait in its directory {os.fsdecode(child)}")
+            raise OSError(errno.EBUSY, f"its temporary directory {os.fsdecode(child)} may still hold a user's file")
         if status.st_uid != owner:
             raise OSError(errno.EPERM, "an ignored directory in it belongs to another user")
         for inner, below in list(names_in(rewound(directory))):

@@ -27,7 +27,7 @@ from .job import Job
 from .masked_writes import MaskedWrites
 
 _Key: TypeAlias = tuple[object, ...]
-_APART = "its other names are on another file system, and hard links do not cross"
+_APART = "it is a hard link to a file that is on another file system on this host"
 
 
 class LinkPlan:

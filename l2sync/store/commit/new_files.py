@@ -116,7 +116,7 @@ class NewFiles:
         if names := [child for child, (_, file) in self._waiting.get(directory, {}).items() if b"/" in file.name]:
             self._signatures[directory] = dict(zip(names, lstat_signatures(fd, names), strict=True))
             if not all(self._signatures[directory].values()):
-                raise FileNotFoundError(errno.ENOENT, "a staged file is missing")
+                raise FileNotFoundError(errno.ENOENT, "its received copy is missing from .l2sync")
 
     def move_out(self, directories: Iterable[TreePath]) -> None:
         """Give the files of staged directories flat names. A file that can't be moved fails in `place`."""

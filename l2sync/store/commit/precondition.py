@@ -134,7 +134,7 @@ class PreconditionCheck:
             return
         if read is None or job.row is None or signature(read.status) != job.row.signature:
             raise Raced
-        raise ValueError("another host claims falsely that the content is the same")
+        raise ValueError("another host sent only new attributes, but the content differs too")
 
     def unseen(self, job: Job) -> bool:
         """Whether a scan would pass over what stands there."""

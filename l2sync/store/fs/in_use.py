@@ -15,7 +15,9 @@ from .openat import DIRECTORY, NOT_THERE, open_beneath
 from .writers import current_test, is_open_for_writing
 
 _READ = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
-_UNREADABLE = LeaseFault("a file that the agent may not read can't be leased", "let the agent read all files")
+_UNREADABLE = LeaseFault(
+    "the agent may not read some files, and so can't ask whether they are open", "let the agent read all files"
+)
 _NO_FILE = (*NOT_THERE, errno.EXDEV, errno.ENAMETOOLONG)
 """Errors which mean that the name has no file of the tree."""
 

@@ -42,8 +42,8 @@ class LeaseFault:
     def reason(self, unseen: str | None) -> str:
         """The cause and its effect. ``unseen``: what /proc doesn't show; None if it shows all."""
         if unseen is None:
-            return f"{self.cause}, so writers are found in /proc, which is slower and can miss one that has just begun"
-        return f"{self.cause}, and in /proc {unseen}: {WITHOUT_LEASES}"
+            return f"{self.cause}, so /proc is searched for open files, which is slower and can miss one just opened"
+        return f"{WITHOUT_LEASES}, because {self.cause}, and in /proc {unseen}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +73,8 @@ def probe_leases(directory: int) -> Probe:
         if (unused := try_lease(reader)) != GRANTED:
             return Probe(False, refusal_fault(unused), unseen=unseen)
         if by_descriptor != errno.EAGAIN or by_mapping != errno.EAGAIN:
-            missed = "mapped files" if by_descriptor == errno.EAGAIN else "open files"
-            return Probe(False, LeaseFault(f"its file system's leases miss {missed}", _PROC_REMEDY), unseen=unseen)
+            missed = "memory-mapped files" if by_descriptor == errno.EAGAIN else "open files"
+            return Probe(False, LeaseFault(f"its file system can't detect {missed}", _PROC_REMEDY), unseen=unseen)
         _give_away(reader)
         as_owner = (foreign := try_lease(reader)) == errno.EACCES
         foreign = try_lease_as_owner(reader) if as_owner else foreign
@@ -83,7 +83,7 @@ def probe_leases(directory: int) -> Probe:
 
 def failed_probe(error: OSError) -> Probe:
     """The result of a probe that raised an error: nothing is taken for granted."""
-    cause = f"leases could not be tried on a scratch file ({error.strerror})"
+    cause = f"file leases could not be tested on a temporary file ({error.strerror})"
     return Probe(False, LeaseFault(cause, "let the agent create files in the tree"))
 
 
@@ -95,7 +95,7 @@ def refusal_fault(code: int) -> LeaseFault:
             return LeaseFault("leases on other users' files are refused in this user namespace", SETUID_REMEDY)
         return LeaseFault("leases on other users' files are refused", LEASE_REMEDY)
     if code == errno.EINVAL and read_or_empty("/proc/sys/fs/leases-enable").strip() == "0":
-        return LeaseFault("leases are turned off", "on the host, run: sysctl fs.leases-enable=1")
+        return LeaseFault("file leases are turned off", "on the host, run: sysctl fs.leases-enable=1")
     if code in (errno.ENOMEM, errno.ENOLCK):
         return LeaseFault(f"a lease was refused ({os.strerror(code)})", "free memory, or raise the service's MemoryMax")
     return LeaseFault(f"its file system refuses leases ({os.strerror(code)})", _PROC_REMEDY)

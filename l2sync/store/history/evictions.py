@@ -46,6 +46,6 @@ class Evictions:
             return (f"kept versions reach back {span((now_ns - self._last_ns) / SECOND)}, not {wanted}: {_REMEDY}",)
         reach, path = span((now_ns - self._earlier_ns) / SECOND), display_path(self._thinned)
         return (
-            f"all kept versions reach back {reach}, and each path's last one {wanted}; "
-            f"those of busy files such as {path} are thinned: ignore these, or {_REMEDY}",
+            f"files that change often, such as {path}, have all their versions only for {reach}, not {wanted} "
+            f"(each path's last version is still kept that long): ignore such files, or {_REMEDY}",
         )

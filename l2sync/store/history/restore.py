@@ -49,7 +49,7 @@ Absent: TypeAlias = Mapping[str, float]
 HEARD_MARGIN_S = 900
 """By how much that time may be too early: it is saved only now and then."""
 _LABEL = "restore"
-_LOST_ACL = "only its owner has access, because this host lacks its last access control list; set mode and list again"
+_LOST_ACL = "only its owner has access, because this host lacks its last ACL; set its mode and ACL again"
 _NO_RECORD = "the permissions of the directories above it were not recorded"
 
 
@@ -240,7 +240,9 @@ class _Restorer:
         if lost_acl:
             result.narrowed[kept.path] = _LOST_ACL
         elif doubt and kept.kind is Kind.FILE:
-            result.narrowed[kept.path] = f"only its owner has access, because {doubt}; chmod {entry.mode:o} opens it"
+            result.narrowed[kept.path] = (
+                f"only its owner has access, because {doubt}; chmod {entry.mode:o} gives it its former mode"
+            )
 
     def _had_other_acl(self, tombstone: Entry, kept: Entry) -> bool:
         """Whether this host has missed a setfacl. Raises NoAccount."""
@@ -282,9 +284,9 @@ class _Restorer:
         if level is not None:
             # A directory of somebody else's making must go: he may hold open what is in it.
             another = levels[level].missing is None and self._above.was_deleted(levels[level], kept)
-            remedy = "move that directory away" if another else "close that directory as it was"
+            remedy = "move that directory away" if another else "give that directory its former permissions"
             raise CannotRestore(
-                f"more users would get to it than before: {directory_name(levels[level].path)} was {before[level]} "
+                f"more users could reach it than before: {directory_name(levels[level].path)} was {before[level]} "
                 f"and is {now[level]}; {remedy} and try again, or {_by_hand(kept)}"
             )
 

@@ -179,12 +179,12 @@ class IgnoreFile:
         if self.text.endswith(_ORPHANED) and not self._is_deletion_approved:
             raise _Missing(
                 "it was deleted with its directory, which is still here "
-                "(remove the ignored files; or, to send them to all hosts: l2sync approve with its path)"
+                "(remove the ignored files; or, to send them to all hosts: l2sync approve PATH)"
             )
         is_guarded = self.text and self._obeyed == "root" and not self._is_deletion_approved
         if is_guarded and _writable_by_others(os.fstat(directory)) is not None:
             raise _Missing(
-                "it is gone, and users other than root could have removed it (to confirm: l2sync approve with its path)"
+                "it is gone, and users other than root could have removed it (to confirm: l2sync approve PATH)"
             )
 
 

@@ -14,8 +14,8 @@ from .index import Index
 _MAX_NAMED = 50
 _LOW_MODE_BYTE = RIGHTS_AT.start + 1
 _ADVICE = (
-    "restricted to the owner, or to root, by l2sync 0.3.0: on any host, give each its rights back with chmod, "
-    "chown or setfacl, or touch it to keep them"
+    "restricted to the owner, or to root, by l2sync 0.3.0: on any host, restore each file's permissions with chmod, "
+    "chown or setfacl, or touch it to leave it restricted"
 )
 
 

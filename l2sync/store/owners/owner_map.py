@@ -40,8 +40,8 @@ _PORTABLE = "portable"
 _MAX_MISSING, _CHECKED_AT_ONCE = 4096, 64
 """The most missing accounts that are remembered, and that one health check looks up again."""
 _MAX_NAME_SHOWN = 64
-_ABOVE = "a directory above it fails: "
-_OR_AWAY = "or check the directory service if it should have it"
+_ABOVE = "a directory above it cannot be synced: "
+_OR_AWAY = "or check the directory service if the account is there"
 
 
 class NoAccount(OSError):

@@ -58,8 +58,8 @@ _REVISION = "generation"
 """The index's key for the revision: a number that marker and index count up together, so that the older one shows."""
 _MOST_NEWS = 16
 _SAME_ROOT = (
-    "the root is the same directory as before. If a command has removed that directory, as rsync --delete does, "
-    "this host's kept versions went with it: exclude /.l2sync"
+    "the root is the same directory as before. If a command such as rsync --delete has removed .l2sync, "
+    "this host's kept versions are gone: make that command exclude /.l2sync"
 )
 _NOTE = os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
 _NEW = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -275,7 +275,7 @@ class RootGuard:
         self._check_path(beneath, found)
         if self._index.populated() and not (known and found is None):
             self.close()  # an open root could not be unmounted
-            what = "has no marker" if found is None else "has the marker of another tree"
+            what = "has no marker (.l2sync/id)" if found is None else "has the marker of another tree"
             raise Paused(f"the root {self.root} {what}: is its disk mounted?", held=True)
         if found is not None:
             self._keep_former(beneath, FormerMarker(found, revision, self._read_written()))
@@ -326,7 +326,7 @@ class RootGuard:
             write_former(beneath.home.private, [one for one in markers if one.mark != wanted])
         except OSError as error:
             raise Paused(self.reason(error) or f"the root's marker cannot be written: {error.strerror}") from error
-        self._tell("it was used under another tree name for a while, and has its marker back")
+        self._tell("its root was synced under another tree name for a while, and now belongs to this tree again")
         return True
 
     def _tell(self, what: str) -> None:

@@ -52,7 +52,7 @@ from .scanner import Scanner
 from .stat_sweep import unchanged
 
 _FILE = Kind.FILE
-_TARGET = "its target lacks "
+_TARGET = "the link waits for "
 _LINKED = "its deletion waits for the link "
 
 

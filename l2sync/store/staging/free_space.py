@@ -165,7 +165,7 @@ class Reservations:
                 shortfalls.append(shortfall)
                 refused[need.path] = (
                     f"no space for it: it needs {amount(need.size)}, {amount(max(free, 0))} are free, "
-                    f"and {amount(margin)} must stay so; it follows when there is space"
+                    f"and {amount(margin)} must stay free; it is retried when there is space"
                 )
             elif inodes <= (0 if is_edit else room.inode_margin):
                 refused[need.path] = "no space for it: its file system has too few free inodes"

@@ -509,7 +509,7 @@ class Swapper:
         if is_fuse(directory) and has_writer(spare, area):  # under a new name, its writer might go unseen
             with contextlib.suppress(FileExistsError):
                 os.link(spare, child, src_dir_fd=area, dst_dir_fd=directory, follow_symlinks=False)
-            raise OSError(errno.EBUSY, "it was opened during the commit")
+            raise OSError(errno.EBUSY, "it was opened while it was being replaced")
         if self.move(spare, area, child, same_place(directory), None) is not None and has_child(area, spare):
             raise OSError(errno.EXDEV, "only a copy of it could be put back")
 

@@ -211,4 +211,4 @@ def _remove_cgroup(top: Path) -> None:
 
 def check_warnings(machine: Machine) -> list[str]:
     """The lines that `l2sync check` prints as errors, but for a true one: the machine's root is an overlayfs."""
-    return [line for line in machine.run("l2sync check").stderr.splitlines() if "leases miss mapped files" not in line]
+    return [line for line in machine.run("l2sync check").stderr.splitlines() if "memory-mapped files" not in line]

@@ -90,5 +90,5 @@ def test_a_large_file_avoids_a_limit_on_multicast(cluster: Cluster) -> None:
     await_file(add_file(writer, SIZE), cluster.agents)
     passed = int(in_switch(cluster, "nft list table bridge storm").partition(" bytes ")[2].split()[0])
     assert passed < SIZE / 2
-    assert "storm control?" in suspects(writer)
+    assert "storm control" in suspects(writer)
     assert not final_faults(cluster)

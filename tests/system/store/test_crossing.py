@@ -251,7 +251,11 @@ def test_hard_links_do_not_cross(crossing: Pair) -> None:
     os.link(a.root / "m/d/f", a.root / "third")
     result = b.mirror(a)
     (lonely,) = result.failed
-    assert "hard links do not cross" in result.failed[lonely] and lonely in (b"third", b"m/d/f", b"m/second")
+    assert "on another file system" in result.failed[lonely] and lonely in (
+        b"third",
+        b"m/d/f",
+        b"m/second",
+    )
     assert deleted(b) == set()
 
 

@@ -104,7 +104,7 @@ def test_check_tries_each_mount_and_leaves_nothing(tmp_path: Path, kind: str) ->
         os.utime(top, (1000, 1000))
         before = sorted(root.rglob("*"))
         warnings = check(root, tmp_path)
-        assert [f"{top}: its file system's leases miss mapped files" in one for one in warnings] == [True] * (
+        assert [f"{top}: its file system can't detect memory-mapped files" in one for one in warnings] == [True] * (
             kind == "overlay"
         )
         assert wait(lambda: sorted(root.rglob("*")) == before)

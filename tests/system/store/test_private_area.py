@@ -222,7 +222,7 @@ def test_what_is_no_directory_of_ours_pauses(make: Make, what: str) -> None:
         (one.root / ".l2sync").chmod(0o700)
         (one.root / ".l2sync/staging").chmod(0o700)
     one.open()
-    refused(one, "is not empty" if what == "full" else "is no directory")
+    refused(one, "is not empty" if what == "full" else "is not a directory")
     if what == "full":
         assert (one.root / ".l2sync/staging/precious").exists(), "root's own, which a user gave this name"
 

@@ -95,7 +95,7 @@ async def test_what_was_reported_and_not_looked_at_is_not_in_sync_and_no_flush_s
         d.driver.tree_executors["t"] = SimpleNamespace(store=store)
         found = await d.ask(StatusQuery(), dict)
         assert found["in_sync"] and (found["trees"][0]["disk_free"], found["trees"][0]["disk_size"]) == (5, 9)
-        d.watch.owes = "1 reported change is still to be scanned, such as f: int too big to convert"
+        d.watch.owes = "1 change is still to be scanned, such as f: int too big to convert"
         found = await d.ask(StatusQuery(), dict)
         assert not found["in_sync"] and found["reasons"] == [f"t: {d.watch.owes}"]
         assert found["trees"][0]["state"] == "syncing"

@@ -71,7 +71,7 @@ async def test_a_reload_answers_whoever_runs_the_hooks(tmp_path: Path, monkeypat
                 status = await trio.to_thread.run_sync(other.ask, StatusQuery(), Status)
             assert status.hooks == told.hooks
             assert [(one.code, one.text) for one in status.problems if one.code.startswith("hook")] == [
-                ("hooks", "the former hooks go on, because of a fault: f: run: none"),
+                ("hooks", "the previous hooks stay in force, because the new ones have an error: f: run: none"),
                 ("hook", "the hook nginx has failed 3 times: status 1: no"),
             ]
             reports.configure(1)

@@ -149,7 +149,7 @@ def test_conflicts_and_failures_are_named_while_they_are_few() -> None:
         ["www: c1 is a new conflict copy"],
         ["www: f0 cannot be updated: no space"],
         ["www: there are 11 conflict copies"],
-        ["www: 11 paths fail, such as f0", "www: there are 12 conflict copies"],
+        ["www: 11 paths cannot be synced, such as f0", "www: there are 12 conflict copies"],
         [],
         [],
         ["www: c2 is a new conflict copy"],

@@ -110,7 +110,7 @@ def test_while_a_deletion_waits_it_is_said_how_to_have_it_back() -> None:
     waiting = replace(HELD, state="waiting", held=(replace(HELD.held[0], waiting=True),))
     text = " ".join(" ".join(screen(status((WEB2,), (waiting,)), 80)).split())
     assert "to restore the files: l2sync restore conf" in text
-    assert "to delete them on all nodes: l2sync approve conf" in text
+    assert "to delete them on all hosts: l2sync approve conf" in text
 
 
 def test_who_approves_a_disk_that_is_not_mounted_is_told_what_that_deletes() -> None:
@@ -118,8 +118,8 @@ def test_who_approves_a_disk_that_is_not_mounted_is_told_what_that_deletes() -> 
         HELD, held=(HeldInfo("web1", "the root /etc/nginx has no marker: is its disk mounted?", whole=True),)
     )
     text = " ".join(" ".join(screen(status((WEB2,), (lost,)), 80)).split())
-    assert "to take the content of the other nodes: l2sync restore conf" in text
-    assert "to make all nodes like web1, deletions included: l2sync approve conf" in text
+    assert "to fetch the other hosts' files: l2sync restore conf" in text
+    assert "to make all hosts like web1, deletions included: l2sync approve conf" in text
 
 
 def test_a_time_that_no_calendar_has_is_told_all_the_same() -> None:

@@ -75,7 +75,7 @@ def test_suspicions_say_what_an_administrator_can_look_for() -> None:
     stormy = verdict(*[(24, 2, 24)] * 3)
     names = ["web1", "web2", "web3"]
     told = suspect(FanOut.BROADCAST, stormy, names, 64_000)
-    assert told == "broadcast is throttled on this segment to about 64 kbit/s: storm control?"
+    assert told == "broadcast is throttled on this segment to about 64 kbit/s: check the switch's storm control"
     silent = verdict(*[(24, 24, 0)] * 3)
     told = suspect(FanOut.MULTICAST, silent, names, None)
     assert told == "no multicast gets through on this segment: does a switch filter it?"

@@ -25,7 +25,7 @@ def special(kind: Kind) -> Entry:
 REFUSED = {
     "set-user-id": mine(0o4755),
     "set-group-id": mine(0o2755),
-    "owner root": mine(0o644, 0),
+    "root's files": mine(0o644, 0),
     "file capabilities": mine(xattrs=((b"security.capability", b"\1"),)),
     "attribute trusted.overlay": mine(xattrs=((b"trusted.overlay", b"y"),)),
     "device node": special(Kind.BLOCK),

@@ -72,7 +72,7 @@ def test_the_index_keeps_what_came_even_if_two_names_have_one_id(tmp_path):
 def test_rights_are_checked_on_local_ids(tmp_path):
     a, b = Host(tmp_path, "a", toor=1000), Host(tmp_path, "b", replace(BY_NAME, privileged=False), toor=0)
     a.put("file", 1000)
-    assert "the owner root" in b.take_from(a, a.scan())[b"file"]
+    assert "root's files are refused" in b.take_from(a, a.scan())[b"file"]
 
 
 def test_nothing_is_put_into_a_directory_whose_new_group_is_unknown(tmp_path):
@@ -203,7 +203,7 @@ def test_a_link_waits_for_a_new_target_whose_owner_has_no_name(tmp_path):
     (a.root / "current").symlink_to("release")
     (a.root / "other").symlink_to("elsewhere")
     assert [entry.path for entry in a.scan(b"current", b"other") if entry.path] == [b"other"]
-    assert a.store.unreadable[b"current"].startswith("its target lacks release/page: user 77 has no name")
+    assert a.store.unreadable[b"current"].startswith("the link waits for release/page: user 77 has no name")
     a.ids["ann"] = 77
     assert [entry.path for entry in a.scan(b"release/page")] == [b"release/page"]
     assert [entry.path for entry in a.scan(*a.store.unsettled)] == [b"current"] and not a.store.unreadable
@@ -223,7 +223,7 @@ def test_the_former_target_of_a_held_link_is_deleted_after_it(tmp_path):
     (a.root / "current").symlink_to("new")
     (a.root / "old").rmdir()
     assert [entry.path for entry in a.scan() if entry.deleted] == [b"other"]
-    assert a.store.unreadable[b"old/page"].startswith("its deletion waits for the link current: its target lacks")
+    assert a.store.unreadable[b"old/page"].startswith("its deletion waits for the link current: the link waits for")
     a.ids["ann"] = 77
     a.scan(b"new/page")
     assert {entry.path for entry in a.scan(*a.store.unsettled)} >= {b"current", b"old", b"old/page"}

@@ -252,8 +252,8 @@ class FakeClient:
         (WITNESS.address, "master", f"{WITNESS.address}: no gate runs here"),
         (WITNESS.address, "member", "does not answer; the master, .* may know why: repeat the command on web2"),
         ("web9", "master", "web9 does not answer$"),
-        ("http://10.0.0.9:10000/", "master", "is no URL of a host, such as http://10.0.0.9:10000, without a path"),
-        ("ftp://10.0.0.9", "master", "is no URL of a host"),
+        ("http://10.0.0.9:10000/", "master", "is not the URL of a host, such as http://10.0.0.9:10000, without a path"),
+        ("ftp://10.0.0.9", "master", "is not the URL of a host"),
     ],
 )
 async def test_who_adds_a_member_that_does_not_answer_learns_why(

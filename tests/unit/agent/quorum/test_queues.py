@@ -238,7 +238,7 @@ async def test_a_sender_is_not_told_that_he_has_failed_if_nobody_knows(autojump_
         refusals: list[Refusal] = []
 
         async def send() -> None:
-            with pytest.raises(Refusal, match="all the same") as refused:
+            with pytest.raises(Refusal, match="may still have") as refused:
                 await ask(hosts[0], SendMessageQuery("jobs", b"x"), type(None))
             refusals.append(refused.value)
 
@@ -253,7 +253,7 @@ async def test_a_sender_is_not_told_that_he_has_failed_if_nobody_knows(autojump_
 async def test_without_a_majority_a_sender_knows_that_he_cannot_know(autojump_clock: object, tmp_path: Path) -> None:
     async with three(tmp_path) as hosts:
         hosts[0].net.cut = {"web1"}
-        with pytest.raises(Refusal, match="all the same") as refused:
+        with pytest.raises(Refusal, match="may still have") as refused:
             await ask(hosts[0], SendMessageQuery("jobs", b"x"), type(None))
         assert refused.value.code == "no_majority"
         with pytest.raises(Refusal) as refused:

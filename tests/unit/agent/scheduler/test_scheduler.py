@@ -111,7 +111,7 @@ def test_a_path_at_which_scans_fail_holds_up_no_other(flush):
         bench.scheduler.flush(replies.append, bench.now)
     bench.run(2 * SECOND)
     assert bench.disk.keys() - bench.node.keys() == {b"bad"} and not replies
-    assert bench.summary() == "1 reported change is still to be scanned, such as bad: int too big to convert"
+    assert bench.summary() == "1 change is still to be scanned, such as bad: int too big to convert"
     assert "after an error: int too big" in bench.explain(b"bad")
 
 
@@ -163,8 +163,7 @@ def test_a_rename_waits_for_a_file_that_is_being_hashed_and_names_it(reported):
     bench.run(20 * SECOND)
     awaited = "release/image, which changed before and is being hashed"
     assert bench.summary() == (
-        "1 reported change is still to be scanned, such as release/image: it is being hashed; "
-        f"manifest waits for {awaited}"
+        f"1 change is still to be scanned, such as release/image: it is being hashed; manifest waits for {awaited}"
     )
     assert [bench.explain(path) for path in (b"release/image", b"release", b"manifest", b"other")] == [
         "being hashed",

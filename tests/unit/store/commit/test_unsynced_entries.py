@@ -134,7 +134,7 @@ def test_a_file_with_another_name_keeps_its_mode_and_is_named(hosts, tmp_path):
     os.link(file := give(b.root / "d/s/x.tmp", 0o644), tmp_path / "outside")
     give(a.root / "d", 0o755)
     assert not send(a, b) and (mode(b.root / "d"), mode(file)) == (0o755, 0o644)
-    assert "d/s/x.tmp: another host has opened" in str(b.store.warnings)
+    assert "d/s/x.tmp: more users can now reach" in str(b.store.warnings)
 
 
 @pytest.mark.parametrize(("first", "second"), [("d", "d/s"), ("d/s", "d")])

@@ -244,7 +244,7 @@ def test_the_root_counts(two: Pair) -> None:
     delete(a, b)
     a.root.chmod(0o755)
     b.mirror(a)
-    assert "the tree's root was 0700 0:0 and is 0755 0:0; close that directory" in refusal(b)
+    assert "the tree's root was 0700 0:0 and is 0755 0:0; give that directory its former" in refusal(b)
     b.root.chmod(0o700)
     b.scan()
     restore(b)

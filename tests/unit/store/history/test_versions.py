@@ -354,7 +354,7 @@ def test_a_busy_file_pushes_out_its_own_versions_and_the_status_says_so(keeping:
     texts = [text[:5] for _, text in kept(b)]
     assert len(texts) == 4 and (texts[0], texts[1], texts[-1]) == ("first", "00000", "66666")
     (warning,) = retention_warnings(b.store)
-    assert "each path's last one 1 day" in warning and "such as log are thinned" in warning
+    assert "not 1 day (each path's last version" in warning and "such as log, have all their versions only" in warning
 
 
 def test_the_oldest_last_versions_go_first_and_the_status_says_how_far_back_they_reach(keeping: Pair, monkeypatch):
@@ -605,5 +605,5 @@ def test_a_file_is_given_back_with_no_other_acl_than_its_last(braked: Pair, seen
     delete_unseen(a, b)
     result, missing = b.store.history.restore_deleted([b"d", b"d/f"], {})
     assert not missing and stat.S_IMODE((b.root / "d/f").stat().st_mode) == mode
-    assert ("access control list" in result.narrowed.get(b"d/f", "")) == (seen != missed)
+    assert ("its last ACL" in result.narrowed.get(b"d/f", "")) == (seen != missed)
     assert ("system.posix_acl_access" in os.listxattr(b.root / "d/f")) == (seen == missed)  # else a chmod revives it
