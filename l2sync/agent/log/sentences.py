@@ -62,6 +62,7 @@ _SAYINGS = {
     "gate_without_agent": "the gate cannot reach the agent; next try in {again_s} s: {reason}",
     "gate_with_agent": "the gate reaches the agent again",
     "token_unsafe": "{reason}; {remedy}",
+    "local_user_unknown": "{reason}; {remedy}",
     "workload_started": "the workload {workload} has started here",
     "workload_failed": "an error in the gate ends the workload {workload}: {reason}",
     "workload_ended": "the workload {workload} has ended: {how}",
