@@ -6,15 +6,20 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from l2sync.modtree import Entry, TreePath
+from l2sync.modtree import Entry, Kind, TreePath, has_copy_name
 
+from .fs.open_directories import Directories
 from .fs.tree_root import Beneath
 from .history.kept import Kept
 from .history.kept_content import WantedChunk
+from .history.kept_images import kept_images
+from .history.kept_states import Absent, KeptStates
 from .history.resolve_conflict import Resolver, Settled
-from .history.restore import Absent, RestoreResult, restore, restore_missing, wanted
+from .history.restore import RestoreResult, copy_back
 from .history.unindexed_files import unindexed_file
+from .history.version_choice import deleted_versions, versions_of_path
 from .history.versions import Versions, kept_copies_of, kept_versions
+from .ignore.matcher import IgnoreMatcher
 from .index.index import Index
 from .root.privileges import Privileges
 from .tree_access import TreeAccess
@@ -33,6 +38,7 @@ class TreeHistory:
         root: Path,
         versions: Versions,
         trust: Privileges,
+        ignore_rules: IgnoreMatcher,
         node_name: str,
     ) -> None:
         self._access = access
@@ -40,6 +46,7 @@ class TreeHistory:
         self._root = root
         self._versions = versions
         self._trust = trust
+        self._ignore_rules = ignore_rules
         self._node_name = node_name
 
     def versions(self, under: TreePath | None = None) -> list[Kept]:
@@ -52,17 +59,39 @@ class TreeHistory:
             found = [kept for path in paths for kept in kept_versions(beneath, path)]
             return sorted(found, key=lambda kept: (kept.kept_ns, kept.path))
 
-    def restore_versions(self, path: TreePath, version: bytes | None, absent: Absent) -> RestoreResult:
-        """Bring back a kept version (None: the newest; for a directory, all below it that is missing).
+    def chosen(self, path: TreePath, version: bytes | None) -> list[Kept]:
+        """A kept version (None: the newest; for a directory, those of all below it that is missing).
 
         Raises CannotRestore, Paused.
         """
-        with self._access.replacing() as swapper, self._versions.keeping_anyway(swapper.beneath, ()) as keeping:
-            return restore(swapper, self._index, keeping, wanted(swapper.beneath, path, version), self._trust, absent)
+        with self._access.trusted() as beneath:
+            return versions_of_path(beneath, path, version)
+
+    def images(self, versions: Sequence[Kept], absent: Absent) -> tuple[dict[TreePath, bytes], RestoreResult] | None:
+        """See `kept_images`. Raises Paused."""
+        rules, exclude = self._ignore_rules.in_force(), self._ignore_rules.exclude
+        with self._access.trusted() as beneath, Directories(beneath, fixed=True) as directories:
+
+            def is_unsynced(path: TreePath, kind: Kind) -> bool:
+                is_aside = beneath.copies_aside and has_copy_name(path)
+                return is_aside or rules.covers(path, kind) or bool(exclude and exclude(path))
+
+            states = KeptStates(beneath, self._index, directories, self._trust, versions, absent, False)
+            return kept_images(states, self._index, is_unsynced, not self._versions.brief)
+
+    def copy_back(self, versions: Sequence[Kept], absent: Absent, as_deleted: bool = False) -> RestoreResult:
+        """Copy versions into the tree; see `KeptStates`. Raises Paused."""
+        with (
+            self._access.replacing() as swapper,
+            self._versions.keeping_anyway(swapper.beneath, ()) as keeping,
+            Directories(swapper.beneath, fixed=True) as directories,
+        ):
+            states = KeptStates(swapper.beneath, self._index, directories, self._trust, versions, absent, as_deleted)
+            return copy_back(states, swapper, keeping)
 
     def restore(self, path: TreePath, version: bytes | None) -> tuple[list[TreePath], dict[TreePath, str]]:
-        """As `restore_versions` with no host absent. Returns the changed paths, and the reasons of the failed ones."""
-        result = self.restore_versions(path, version, {})
+        """Copy back what is `chosen`, with no host absent. Returns the changed paths, and why others have failed."""
+        result = self.copy_back(self.chosen(path, version), {})
         return result.changed, result.failed
 
     def restore_deleted(self, paths: Iterable[TreePath], absent: Absent) -> tuple[RestoreResult, list[TreePath]]:
@@ -70,11 +99,12 @@ class TreeHistory:
 
         Returns the result, and the paths that are still missing. Raises Paused.
         """
-        gone = set(paths)
-        if not gone:
+        if not (deleted := set(paths)):
             return RestoreResult(), []
-        with self._access.replacing() as swapper, self._versions.keeping_anyway(swapper.beneath, ()) as keeping:
-            return restore_missing(swapper, self._index, keeping, gone, self._trust, absent)
+        with self._access.trusted() as beneath:
+            versions, not_kept = deleted_versions(beneath, self._index, deleted)
+        result = self.copy_back(versions, absent, as_deleted=True)
+        return result, sorted(not_kept | result.failed.keys())
 
     def give_back(self, paths: Iterable[TreePath]) -> tuple[list[TreePath], list[TreePath]]:
         """As `restore_deleted` with no host absent. Returns the changed paths, and those that are still missing."""

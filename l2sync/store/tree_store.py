@@ -120,7 +120,9 @@ class TreeStore:
             self.open_files.writers,
             self._upgrade,
         )
-        self.history = TreeHistory(self._access, index, guard.root, self._versions, self.trust, node_name)
+        self.history = TreeHistory(
+            self._access, index, guard.root, self._versions, self.trust, self.ignore_rules, node_name
+        )
         """Kept versions and conflicts, for those who bring them back and settle them."""
 
     @classmethod

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -103,3 +104,74 @@ def test_they_outlive_a_killed_agent_and_one_is_told_what_there_is_not(pair: Clu
         done = b.ask(*words)
         assert done.returncode == 1 and text in done.stderr, done
     assert wait(lambda: os.listdir(b.tree / ".l2sync" / "staging") == [])
+
+
+def restored_by_plan(agent: Agent) -> int:
+    """The number of restores among the deployments. One that copies files as a user would is none of them."""
+    lines = agent.ask("log", "--deployments", "--json").stdout.splitlines()
+    return sum(json.loads(line)["kind"] == "restore" for line in lines)
+
+
+def test_a_kept_version_goes_through_the_plan_also_alone_and_without_a_log(pair: Cluster) -> None:
+    a, b = pair.agents
+    change(a, "second")
+    assert b.end() == 0
+    for file in (b.place / "state/trees").glob("www.db*"):
+        file.unlink()
+    b.start()
+    pair.flush()
+    assert a.end() == 0
+    done = b.ask("restore", "www:d/f")
+    assert (done.returncode, done.stdout, done.stderr) == (0, "restored www:d/f\n", "")
+    assert (b.tree / "d/f").read_text() == "first" and restored_by_plan(b) == 1
+    assert [kept["size"] for kept in listed(b)] == [5, 6], "the version stays, and what it replaced is kept"
+    a.start()
+    pair.flush()
+    assert (a.tree / "d/f").read_text() == "first"
+    pair.judge()
+
+
+def test_a_version_of_a_file_that_is_ignored_by_now_comes_back_on_this_host_alone(pair: Cluster) -> None:
+    a, b = pair.agents
+    change(a, "second")
+    (a.tree / ".l2syncignore").write_text("/d\n")
+    deliver(a)
+    done = b.ask("restore", "www:d/f")
+    assert (done.returncode, done.stdout) == (0, "restored www:d/f\n"), done.stderr
+    pair.flush()
+    assert [(agent.tree / "d/f").read_text() for agent in pair.agents] == ["second", "first"]
+
+
+@pytest.mark.parametrize("holder", [0, 1])
+def test_a_version_comes_back_while_a_deletion_is_held(pair: Cluster, holder: int) -> None:
+    a, b = pair.agents
+    (a.tree / "many").mkdir()
+    for number in range(60):
+        (a.tree / "many" / str(number)).write_text(str(number))
+    change(a, "second")
+    shutil.rmtree(pair.agents[holder].tree / "many")
+    assert wait(lambda: "mass deletion" in b.ask("status").stdout)
+    done = b.ask("restore", "www:d/f")
+    assert done.returncode == 0, done.stderr
+    assert wait(lambda: (a.tree / "d/f").read_text() == "first")
+
+
+@pytest.mark.parametrize("deleted", ["the directory", "its files"])
+def test_excluded_paths_stay_deleted(pair: Cluster, deleted: str) -> None:
+    a, b = pair.agents
+    (a.tree / "d/cache").mkdir()
+    (a.tree / "d/cache/page").write_text("cached")
+    deliver(a)
+    shutil.rmtree(a.tree / "d")
+    if deleted == "its files":
+        (a.tree / "d").mkdir()
+    deliver(a)
+    for words, status, text in [
+        (("www:d", "--exclude", "*"), 1, "nothing was restored, because --exclude"),
+        (("www", "--exclude", "cache/"), 64, "--exclude does not apply when a mass deletion is restored"),
+        (("www:d", "--exclude", "cache/"), 0, ""),
+    ]:
+        done = b.ask("restore", *words)
+        assert done.returncode == status and text in done.stderr, done
+    deliver(b)
+    assert os.listdir(a.tree / "d") == ["f"]

@@ -24,6 +24,8 @@ class Replica:
 
     marks_rights = False
     """Whether its versions show changes of rights, as a node's do. Else receivers take each for a replacement."""
+    is_held = False
+    """Whether its node would make no versions now, so that `restore_path` copies them back."""
 
     def __init__(self, base: Path, name: str, options: TreeOptions) -> None:
         self.name = name
@@ -31,6 +33,8 @@ class Replica:
         self.state = base / f"{name}-state"
         self.root.mkdir(exist_ok=True)
         self.options = options
+        self.unsent: list[Entry] = []
+        """Entries that a restore has committed. The next scan returns them first."""
         self.open()
 
     def open(self) -> None:
@@ -46,7 +50,8 @@ class Replica:
         """Scan (no paths: all) and persist; the entries made."""
         seen = self.store.scan([TreePath(path) for path in paths] if paths else None)
         self.entries.update((entry.path, entry) for entry in self.store.take_adopted())
-        return self.take(seen)
+        unsent, self.unsent = self.unsent, []
+        return unsent + self.take(seen)
 
     def take(self, observations: Iterable[Observation]) -> list[Entry]:
         """Persist what was seen; the entries made."""

@@ -50,7 +50,9 @@ PLANTS = {
         ("disclosure",),
         (
             Edit(
-                "l2sync/store/history/restore.py", "doubt = self._check(kept, levels, Access.of(entry))", "doubt = None"
+                "l2sync/store/history/kept_states.py",
+                "doubt = self._check(kept, record, levels, Access.of(entry))",
+                "doubt = None",
             ),
         ),
     ),

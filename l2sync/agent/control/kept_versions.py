@@ -1,4 +1,4 @@
-"""Kept versions: listing them, and restoring them."""
+"""Lists the kept versions of this host, and the hosts whose changes are unknown."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from pathlib import Path
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.base.display_path import display_path
 from l2sync.modtree import TreePath
-from l2sync.schema.requests import KeptVersion, Restored
+from l2sync.schema.requests import KeptVersion
 from l2sync.schema.status import Status
-from l2sync.store.history.restore import Absent
+from l2sync.store.history.kept_states import Absent
 
 
 def kept_versions(
@@ -42,13 +42,3 @@ def absent_hosts(status: Status, tree: str) -> Absent:
     """The hosts that are away or don't sync a tree now."""
     away = {one.name: one.since for one in status.attendance.away if tree in one.trees or not one.trees}
     return away | {other.node: time.time() for one in status.trees if one.name == tree for other in one.excluded}
-
-
-async def bring_back(
-    tree_executor: TreeExecutor, root: Path, path: TreePath, version: str | None, absent: Absent
-) -> Restored:
-    """Restore a kept version of a path. Raises CannotRestore, Paused, OSError."""
-    name = None if version is None else os.fsencode(version)
-    done = await tree_executor.worker.run(lambda: tree_executor.store.history.restore_versions(path, name, absent))
-    failed, narrowed = tuple(done.failed.items()), tuple(done.narrowed.items())
-    return Restored(tree_executor.name, str(root), tuple(done.changed), failed, narrowed)

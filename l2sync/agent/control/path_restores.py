@@ -1,94 +1,146 @@
-"""`l2sync restore PATH`: chooses the earlier state of a path that a user means."""
+"""`l2sync restore PATH`: finds the earlier state of a path that a user means, and has the plan restore it."""
 
 from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from l2sync.agent.history.cluster import merged_versions
+from l2sync.agent.history.cluster import ClusterHistory, merged_versions
+from l2sync.agent.history.past import Past
 from l2sync.agent.history.selection import Selection
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
+from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Kind, TreePath, parent
 from l2sync.node.convergence.restore_commits import obstacle
-from l2sync.schema.history import RestorePlan
-from l2sync.schema.requests import Restored
+from l2sync.schema.requests import Restored, RestoreQuery
+from l2sync.store import CannotRestore, Paused
 from l2sync.store.history.kept import Kept
+from l2sync.store.history.kept_states import Absent
+from l2sync.store.history.restore import RestoreResult
 
 from .path_names import Refusal
-from .restore_runs import Purpose, RestoreRuns
+from .request_threads import RequestThreads
+from .restore_runs import Purpose, RestoreRuns, exclude_rules
 
 
-def _purpose(tree: str, path: TreePath) -> Purpose:
-    return Purpose(shlex.join(("l2sync", "restore", f"{tree}:{display_path(path)}")))
+class PathRestore:
+    """One restore of a path. Methods raise Refusal.
 
+    The `Past` comes from the versions that are kept here, or else from the undo log of a host.
+    """
 
-class PathRestores:
-    """Restores a version, or what was deleted. Methods raise Refusal."""
+    def __init__(
+        self, query: RestoreQuery, tree: str, path: TreePath, root: Path, driver: Driver, runs: RestoreRuns
+    ) -> None:
+        self._version, self._tree, self._path, self._root = query.version, tree, path, root
+        self._node, self._executor, self._runs = driver.node, driver.tree_executors[tree], runs
+        self._selection = Selection(path, exclude=exclude_rules(query.exclude, tree, root))
+        options = [f"--exclude={pattern}" for pattern in query.exclude]
+        options += [] if query.version is None else [f"--version={query.version}"]
+        self._purpose = Purpose(shlex.join(("l2sync", "restore", f"{tree}:{display_path(path)}", *options)))
+        self._hints = list[str]()
+        """What to tell the user if no version is found."""
 
-    def __init__(self, driver: Driver, roots: Mapping[str, Path], runs: RestoreRuns) -> None:
-        self._driver, self._roots, self._runs = driver, roots, runs
+    async def run(self, watch: TreeWatch, threads: RequestThreads, absent: Absent) -> Restored:
+        """Restore the version (None: the newest), or the deleted files of a directory."""
+        with suppress(Exception):  # if this fails, a directory that has changed is refused
+            await watch.scan([self._path])
+        try:
+            here = await threads.run(partial(self._executor.store.history.versions, self._path))
+            done = await self._from_undo_log(here) or await self._from_kept_versions(watch, absent)
+        except CannotRestore as error:
+            raise Refusal("failed", "; ".join([str(error), *self._hints])) from None
+        except (Paused, OSError) as error:
+            raise Refusal("failed", str(error)) from None
+        if self._selection.exclude and not (done.changed or done.failed):
+            raise Refusal("failed", f"{display_path(self._path)}: nothing was restored, because --exclude leaves all")
+        failed, narrowed = tuple(done.failed.items()), tuple(done.narrowed.items())
+        return Restored(self._tree, str(self._root), tuple(done.changed), failed, narrowed)
 
-    async def restore_from_cluster(
-        self, tree: str, path: TreePath, version: str | None, here: Sequence[Kept]
-    ) -> Restored | list[str]:
-        """A restore without a time, unless the versions that are kept ``here`` serve better.
-
-        Returns hints for the case that those fail, too.
-        """
+    async def _from_undo_log(self, here: Sequence[Kept]) -> RestoreResult | None:
+        """None if the versions that are kept ``here`` serve better, or if no log serves."""
+        path, version, entry = self._path, self._version, self._node.trees[self._tree].tree.get(self._path)
         if any(kept.path == path if version is None else os.fsdecode(kept.id) == version for kept in here):
-            shared = self._driver.node.trees[tree]
-            if version is None and (last := shared.tree.get(path)) and last.host == self._driver.node.ctx.name:
+            if version is None and entry is not None and entry.host == self._node.ctx.name:
                 with suppress(Refusal):  # only peers keep what this host has replaced
-                    return await self._restore_remote(tree, path, None)
-            return []
-        if version is None:
-            if (restored := await self._restore_deleted(tree, path, only_whole=bool(here))) is not None:
-                return restored
-            entry = self._driver.node.trees[tree].tree.get(path)
-            if any(parent(kept.path) != parent(path) for kept in here) or (entry and entry.kind is Kind.DIR):
-                return ["--before TIME restores a whole directory from all hosts"]
-        return await self._restore_remote(tree, path, version)
-
-    async def _restore_deleted(self, tree: str, path: TreePath, only_whole: bool) -> Restored | None:
-        """Undo the last deletion of a path. None if no history has it or, with ``only_whole``, if a step would fail."""
-        entry = self._driver.node.trees[tree].tree.get(path)
-        if entry is None or not (entry.deleted or entry.lingers) or obstacle(self._driver.node.trees[tree]):
+                    return await self._version_of_peer()
             return None
-        cluster = await self._runs.begin(tree)
+        if version is None:
+            if entry and (entry.deleted or entry.lingers) and (done := await self._last_deletion(entry.host, here)):
+                return done
+            if any(parent(kept.path) != parent(path) for kept in here) or (entry and entry.kind is Kind.DIR):
+                self._hints = ["--before TIME restores a whole directory from all hosts"]
+                return None
+        return await self._version_of_peer()
+
+    async def _last_deletion(self, author: str, here: Sequence[Kept]) -> RestoreResult | None:
+        """Undo the path's last deletion. None if no log has it, or if a step would fail and versions are ``here``."""
+        if obstacle(self._node.trees[self._tree]):
+            return None
+        cluster = await self._runs.begin(self._tree)
         try:  # the host that deleted it knows best which deletions were made together
-            past = await cluster.past(path, None, (entry.host, cluster.own_name))
+            past = await cluster.past(self._path, None, (author, cluster.own_name))
         except CallFailed:
             return None
-        restore = partial(self._runs.restore, tree, cluster, past, Selection(path, True), _purpose(tree, path))
-        if only_whole and any(step.error for step in (await restore(True)).steps):
+        if here and (await self._restore(cluster, past, only_missing=True, dry_run=True)).failed:
             return None
-        return self._restored(await self._runs.detached(restore))
+        return await self._restore(cluster, past, only_missing=True)
 
-    async def _restore_remote(self, tree: str, path: TreePath, version: str | None) -> Restored | list[str]:
-        """Restore a version (None: the newest) that only peers keep. Else the sentences on who could not be asked."""
-        cluster = self._runs.cluster(tree)
-        found = await cluster.versions(self._roots[tree], path, 0)
-        found = merged_versions([one for one in found if one.path_base64 == path and version in (None, one.id)])
-        if not found or cluster.own_name in (kept := found[-1]).hosts:
-            return cluster.warnings()
-        cluster = await self._runs.begin(tree)
-        if (entry := self._driver.node.trees[tree].tree.get(path)) is not None and entry.kind is Kind.DIR:
-            raise Refusal("failed", f"{display_path(path)}: there is a directory now: move it away first")
+    async def _version_of_peer(self) -> RestoreResult | None:
+        """Restore the version if only peers keep it."""
+        cluster = self._runs.cluster(self._tree)
+        found = await cluster.versions(self._root, self._path, 0)
+        found = [kept for kept in found if kept.path_base64 == self._path and self._version in (None, kept.id)]
+        if not found or cluster.own_name in (kept := merged_versions(found)[-1]).hosts:
+            self._hints = cluster.warnings()
+            return None
+        cluster = await self._runs.begin(self._tree)
+        if (entry := self._node.trees[self._tree].tree.get(self._path)) is not None and entry.kind is Kind.DIR:
+            raise Refusal("failed", f"{display_path(self._path)}: there is a directory now: move it away first")
         try:
-            past = await cluster.past(path, kept.kept_ns // 1_000_000, kept.hosts[:1])
+            past = await cluster.past(self._path, kept.kept_ns // 1_000_000, kept.hosts[:1])
         except CallFailed as error:
             raise Refusal("failed", f"{kept.hosts[0]} keeps this version: restore it there ({error})") from None
-        restore = partial(self._runs.restore, tree, cluster, past, Selection(path), _purpose(tree, path))
-        return self._restored(await self._runs.detached(restore))
+        return await self._restore(cluster, past, only_missing=False)
 
-    def _restored(self, done: RestorePlan) -> Restored:
+    async def _from_kept_versions(self, watch: TreeWatch, absent: Absent) -> RestoreResult:
+        """Raises CannotRestore, Paused."""
+        run, history = self._executor.worker.run, self._executor.store.history
+        name = None if self._version is None else os.fsencode(self._version)
+        chosen = await run(partial(history.chosen, self._path, name))
+        if not (chosen := [kept for kept in chosen if not self._selection.excludes(kept.path)]):
+            return RestoreResult()
+        try:
+            cluster = await self._runs.begin(self._tree)
+        except Refusal:  # the node makes no versions now, as during a hold
+            return await self._copy_back(chosen, watch, absent)
+        if (found := await run(partial(history.images, chosen, absent))) is None:
+            return await self._copy_back(chosen, watch, absent)
+        images, result = found
+        done = await self._restore(cluster, Past(cluster.began_ms, images), only_missing=chosen[0].path != self._path)
+        return result.with_failures(done.failed)
+
+    async def _copy_back(self, chosen: Sequence[Kept], watch: TreeWatch, absent: Absent) -> RestoreResult:
+        """Write the files as a user would, where a commit can't: it makes synced versions, and nothing else."""
+        result = await self._executor.worker.run(partial(self._executor.store.history.copy_back, chosen, absent))
+        self._node.restored(self._tree, result.changed)
+        with suppress(Exception):  # if this fails, the watcher still reports the change
+            await watch.scan(result.changed)
+        return result
+
+    async def _restore(
+        self, cluster: ClusterHistory, past: Past, only_missing: bool, dry_run: bool = False
+    ) -> RestoreResult:
+        selection = replace(self._selection, only_missing=only_missing)
+        restore = partial(self._runs.restore, self._tree, cluster, past, selection, self._purpose, dry_run)
+        done = await (restore() if dry_run else self._runs.detached(restore))
         note = "".join(f"; {warning}" for warning in done.warnings)
-        failed = tuple((step.path, step.error + note) for step in done.steps if step.error)
-        paths = tuple(step.path for step in done.steps if not step.error)
-        return Restored(done.tree, str(self._roots[done.tree]), paths, failed)
+        failed = {TreePath(step.path): step.error + note for step in done.steps if step.error}
+        return RestoreResult([TreePath(step.path) for step in done.steps if not step.error], failed)

@@ -35,7 +35,7 @@ from l2sync.schema.history import MAX_LABEL, RestorePlan
 from l2sync.schema.status import Status
 from l2sync.schema.wording import count
 from l2sync.store import Paused
-from l2sync.store.history.restore import HEARD_MARGIN_S
+from l2sync.store.history.kept_states import HEARD_MARGIN_S
 from l2sync.store.index.undo_log import RowKind
 
 from .kept_versions import absent_hosts

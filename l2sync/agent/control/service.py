@@ -57,7 +57,6 @@ from l2sync.schema.requests import (
     RescanQuery,
     Resolved,
     ResolveQuery,
-    Restored,
     RestoreQuery,
     ResumeQuery,
     StatusQuery,
@@ -69,7 +68,7 @@ from l2sync.schema.requests import (
 )
 from l2sync.schema.status import ProblemInfo, Status
 from l2sync.schema.trees import TreeQuery
-from l2sync.store import CannotRestore, NotCrossed, Paused
+from l2sync.store import NotCrossed, Paused
 
 from .agent_status import AgentStatus, ReportPositions
 from .browse_requests import BrowseRequests
@@ -83,13 +82,13 @@ from .flush import flush
 from .followed_links import Followed
 from .history_requests import HistoryRequests
 from .hook_reports import HookReports
-from .kept_versions import absent_hosts, bring_back, kept_versions
+from .kept_versions import absent_hosts, kept_versions
 from .lasting_differences import LastingDifferences, with_paths
 from .linked_paths import LinkedPaths, refuse_dead_end
 from .lost_locks import LostLocks
 from .overlay_requests import OverlayRequests
 from .path_names import PathNames, Refusal
-from .path_restores import PathRestores
+from .path_restores import PathRestore
 from .pause import pause, resume
 from .preview_content import PreviewContent
 from .queue_requests import QueueRequests
@@ -158,7 +157,6 @@ class ControlService:
         self.history = HistoryRequests(driver, roots, marks, self.restores)
         previews = PreviewContent(driver, roots, self.naming, self._threads, self.restores.cluster)
         self._browse = BrowseRequests(driver, roots, self.naming, self._threads, self._find_conflict, previews)
-        self._path_restores = PathRestores(driver, roots, self.restores)
 
     async def run_history(self) -> None:
         """Record deployments and carry out restores, until cancelled."""
@@ -464,31 +462,18 @@ class ControlService:
         return found, sorted(warnings)
 
     async def _restore(self, query: RestoreQuery) -> Reply:
-        where = query.where
-        if query.version is None and self.naming.means_tree(where):
-            name = self.naming.tree_of(where)
-            if self.driver.node.undoes(name, TreePath(b"")):
-                return await self._undo(name, TreePath(b""))
-            return success(text=await self._decide(name, Verdict.RESTORE))
-        tree, path = await self._linked.with_version(where, query.version, self._kept)
-        if query.version is None and self.driver.node.undoes(tree, path):
+        if is_tree := query.version is None and self.naming.means_tree(query.where):
+            tree, path = self.naming.tree_of(query.where), ROOT
+        else:
+            tree, path = await self._linked.with_version(query.where, query.version, self._kept)
+        is_local_undo = query.version is None and self.driver.node.undoes(tree, path)
+        if query.exclude and (is_tree or is_local_undo):
+            what = "local changes of a receive-only tree are undone" if is_local_undo else "a mass deletion is restored"
+            remedy = "name a PATH without the files that are to stay" + ("" if is_local_undo else ", or use --before")
+            raise Refusal("outside", f"--exclude does not apply when {what}: {remedy}")
+        if is_local_undo:
             return await self._undo(tree, path)
-        with contextlib.suppress(Exception):  # if this fails, a directory that has changed is refused
-            await self.watches[tree].scan([path])
-        executor, absent = self.driver.tree_executors[tree], absent_hosts(self.status(), tree)
-        try:
-            here = await self._threads.run(partial(executor.store.history.versions, path))
-            remote = await self._path_restores.restore_from_cluster(tree, path, query.version, here)
-            if isinstance(remote, Restored):
-                return success(remote)
-            restored = await bring_back(executor, self.roots[tree], path, query.version, absent)
-        except CannotRestore as error:
-            raise Refusal(
-                "failed", "; ".join([str(error), *(() if isinstance(remote, Restored) else remote)])
-            ) from None
-        except (Paused, OSError) as error:
-            raise Refusal("failed", str(error)) from None
-        self.driver.node.restored(tree, map(TreePath, restored.paths))
-        with contextlib.suppress(Exception):  # if this fails, the watcher still reports the change
-            await self.watches[tree].scan(TreePath(path) for path in restored.paths)
-        return success(restored)
+        if is_tree:
+            return success(text=await self._decide(tree, Verdict.RESTORE))
+        restore = PathRestore(query, tree, path, self.roots[tree], self.driver, self.restores)
+        return success(await restore.run(self.watches[tree], self._threads, absent_hosts(self.status(), tree)))

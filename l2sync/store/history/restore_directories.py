@@ -20,6 +20,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import NOT_THERE
 from l2sync.store.fs.stat import kind_of
 from l2sync.store.fs.statx import birth_time
+from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 from l2sync.store.root.privileges import Privileges
 from l2sync.store.staging.checked_directories import CheckedDirectories, directory_name, indexed_access
@@ -54,8 +55,7 @@ class RestoreDirectories:
 
     def __init__(
         self,
-        swapper: Swapper,
-        batch: StagedBatch,
+        beneath: Beneath,
         index: Index,
         directories: Directories,
         trust: Privileges,
@@ -63,9 +63,8 @@ class RestoreDirectories:
         as_deleted: bool,
     ) -> None:
         """``as_deleted``: a directory gets no rights that its tombstone lacks."""
-        self._swapper = swapper
         self._as_deleted = as_deleted
-        self._batch, self._beneath, self._index = batch, batch.beneath, index
+        self._beneath, self._index = beneath, index
         self._directories, self._trust = directories, trust
         self._vouched: set[TreePath] = set()
         self.checked = CheckedDirectories(directories, index.row, self._vouched.__contains__)
@@ -155,14 +154,14 @@ class RestoreDirectories:
             self._deletions[path] = deletions_of(self._beneath, path)
         return [one for one in self._deletions[path] if one.kept_ns >= kept.kept_ns]
 
-    def make(self, level: Level) -> None:
+    def make(self, level: Level, swapper: Swapper, batch: StagedBatch) -> None:
         """Make a missing directory. It has its permissions before it has its name (decision 47)."""
         assert level.missing is not None
         path, above = level.path, self.checked.enter(parent(level.path))
-        staged, area = self._batch.fresh_name(), self._batch.at(path)
+        staged, area = batch.fresh_name(), batch.at(path)
         made = make(level.missing, staged, area, self._beneath.system(path).xattrs)
         try:
-            made = self._swapper.put(staged, area, name(path), above, None) or made
+            made = swapper.put(staged, area, name(path), above, None) or made
         except Raced:
             raise CannotRestore(f"something else was just made at {directory_name(path)}: try again") from None
         self._directories.hold(path, made)

@@ -36,7 +36,6 @@ from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.requests import decode_reply
 from l2sync.schema.status import NodeInfo, Status
 from l2sync.store import Paused, TreeStore, is_damage
-from l2sync.store.history.restore import RestoreResult
 from tests.rig.agent_parts import control_service_of
 
 
@@ -90,7 +89,7 @@ class _Answers:
         self.stuck = self.link_down = None
         self.coalesced_timers = CoalescedTimers()
         self.faults = self.kernel_drops = self.refused = self.reopened = 0
-        history = SimpleNamespace(versions=lambda path: [], restore_versions=lambda path, *_: RestoreResult([path]))
+        history = SimpleNamespace(versions=lambda path: [], chosen=lambda path, version: [])
         store = SimpleNamespace(warnings=(), history=history, allow_mount=lambda place: "it is right")
         store.mounts, store.options = None, SimpleNamespace(copies_aside=False)
         store.open_files = SimpleNamespace(writers=SimpleNamespace(warning=None))

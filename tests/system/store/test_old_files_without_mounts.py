@@ -9,7 +9,7 @@ import random
 import pytest
 
 from l2sync.base.time_units import DAY
-from l2sync.store.history.restore import CannotRestore
+from l2sync.store.history.restore_directories import CannotRestore
 from tests.system.store.test_late_mounts import left_over
 from tests.system.store.test_mounted_files import notices
 

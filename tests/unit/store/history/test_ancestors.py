@@ -21,6 +21,7 @@ from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.history import versions
 from tests.rig.access import is_readable
+from tests.rig.path_restore import restore_path
 from tests.rig.replica import Replica, differences
 
 from .test_versions import crash_in_commit
@@ -61,9 +62,11 @@ def hosts(replica: Make, **options: object) -> Pair:
     return a, b
 
 
-@pytest.fixture
-def two(replica: Make) -> Pair:
-    return hosts(replica)
+@pytest.fixture(params=["committed", "copied"])
+def two(replica: Make, request: pytest.FixtureRequest) -> Pair:
+    a, b = hosts(replica)
+    b.is_held = request.param == "copied"
+    return a, b
 
 
 def delete(a: Replica, b: Replica, path: str = "top/closed", in_sync: bool = True) -> None:
@@ -76,13 +79,14 @@ def delete(a: Replica, b: Replica, path: str = "top/closed", in_sync: bool = Tru
 
 
 def refusal(b: Replica, path: bytes = KEY) -> str:
-    changed, failed = b.store.history.restore(TreePath(path), None)
+    done = restore_path(b, path)
+    changed, failed = done.changed, done.failed
     assert not changed and not os.path.lexists(b.root / KEY.decode())
     return failed[KEY]
 
 
 def restore(b: Replica) -> None:
-    assert b.store.history.restore(KEY, None)[1] == {}
+    assert restore_path(b, KEY).failed == {}
     assert (b.root / KEY.decode()).read_text() == "secret"
 
 
@@ -167,7 +171,8 @@ def test_a_directory_that_is_opened_before_the_deletion_arrives(two: Pair, how: 
     a, b = two
     directories, key = made_again(a, how)
     assert not b.receive(a, directories).failed and not b.receive(a, key).failed
-    changed, failed = b.store.history.restore(KEY, None)
+    done = restore_path(b, KEY)
+    changed, failed = done.changed, done.failed
     assert not changed and "top/closed was 0700" in failed[KEY]
 
 
@@ -215,7 +220,7 @@ def test_a_directory_stays_closed_while_the_file_cannot_go(two: Pair, how: str) 
     b.scan()
     assert not b.receive(a, key).failed and not b.receive(a, directories).failed
     assert attributes(b.root / "top/closed") == (0o755, 0, 0)
-    assert "top/closed was 0700" in b.store.history.restore(KEY, None)[1][KEY]
+    assert "top/closed was 0700" in restore_path(b, KEY).failed[KEY]
 
 
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
@@ -271,7 +276,7 @@ def test_access_control_lists_count(two: Pair, then: str, now: str, refused: boo
     setfacl(a.root / "top/closed", "--set", "u::rwx,g::-,o::-")
     setfacl(a.root / "top/closed", "-m", now)
     b.mirror(a)
-    assert bool(b.store.history.restore(KEY, None)[1]) == refused
+    assert bool(restore_path(b, KEY).failed) == refused
 
 
 def test_another_group_counts(two: Pair) -> None:
@@ -340,7 +345,7 @@ def test_a_directory_that_was_closed_later_comes_back_closed(two: Pair) -> None:
     delete(a, b, "top/closed/early")
     make_directory(a.root / "top/closed", 0o700, THIRD)
     delete(a, b)
-    assert b.store.history.restore(TreePath(b"top"), None)[1] == {}
+    assert restore_path(b, b"top").failed == {}
     assert attributes(b.root / "top/closed") == (0o700, THIRD, 0) and (b.root / "top/closed/early").exists()
 
 
@@ -395,7 +400,7 @@ def test_it_is_private_while_an_absent_host_may_have_made_the_directory_again(tw
     make_directory(a.root / "top/closed", 0o755)
     concurrent = a.scan()
     for _ in range(2):  # the second time, the directory stands
-        done = b.store.history.restore_versions(KEY, None, {"a": time.time()})
+        done = restore_path(b, KEY, None, {"a": time.time()})
         assert not done.failed and "a is away" in done.narrowed[KEY] and "chmod 644" in done.narrowed[KEY]
         b.scan()
     b.receive(a, concurrent)
@@ -405,7 +410,7 @@ def test_it_is_private_while_an_absent_host_may_have_made_the_directory_again(tw
 def test_a_host_that_left_long_before_the_deletion_changes_nothing(two: Pair) -> None:
     a, b = two
     delete(a, b)
-    done = b.store.history.restore_versions(KEY, None, {"c": time.time() - 3600})
+    done = restore_path(b, KEY, None, {"c": time.time() - 3600})
     assert not done.failed and not done.narrowed and attributes(b.root / KEY.decode())[0] == 0o644
 
 
@@ -414,7 +419,7 @@ def test_an_absent_host_changes_nothing_if_no_closed_directory_was_deleted(two: 
     a, b = two
     (a.root / "top/closed").chmod(0o700 if closed else 0o755)
     delete(a, b, "top/closed/sub" if closed else "top")
-    done = b.store.history.restore_versions(KEY, None, {"a": time.time()})
+    done = restore_path(b, KEY, None, {"a": time.time()})
     assert not done.failed and not done.narrowed and attributes(b.root / KEY.decode())[0] == 0o644
 
 
@@ -429,7 +434,7 @@ def test_a_list_that_this_host_cannot_store_is_not_dropped(replica: Make, monkey
     b.scan()
     b.receive(a, entries)
     delete(a, b, "f")
-    assert "access control list" in b.store.history.restore_versions(TreePath(b"f"), None, {}).narrowed[TreePath(b"f")]
+    assert "access control list" in restore_path(b, b"f").narrowed[TreePath(b"f")]
     a.mirror(b)
     assert (a.root / "f").exists() and not can_read(a, b"f")
 
@@ -450,8 +455,8 @@ def test_without_a_record_it_comes_back_for_its_owner_only(two: Pair, damage: by
     delete(a, b)
     lose_records(b, damage)
     make_directory(b.root / "top/closed", 0o755, USER)
-    b.scan()
-    done = b.store.history.restore_versions(KEY, None, {})
+    a.mirror(b)
+    done = restore_path(b, KEY)
     assert not done.failed and "chmod 644" in done.narrowed[KEY]
     a.mirror(b)
     for host in two:
@@ -616,7 +621,7 @@ def test_a_command_over_the_root_adds_no_right_to_a_restored_file(replica, mode,
     b.mirror(a)
     (kept,) = (b.root / ".l2sync/versions/file").iterdir()
     subprocess.run(["sh", "-c", f"{command} $0", kept], check=True)
-    _, failed = b.store.history.restore(TreePath(b"file"), None)
+    failed = restore_path(b, b"file").failed
     if restored is None:
         assert "as by chown -R" in failed[b"file"] and not (b.root / "file").exists()
     else:
@@ -632,5 +637,5 @@ def test_a_kept_version_has_its_acl_back_after_a_chmod(replica):
     (a.root / "file").unlink()
     b.mirror(a)
     next((b.root / ".l2sync/versions/file").iterdir()).chmod(0o664)
-    b.store.history.restore(TreePath(b"file"), None)
+    restore_path(b, b"file")
     assert can_read(b, b"file") and not can_read(b, b"file", THIRD)

@@ -25,9 +25,11 @@ from l2sync.store.fs import chunker
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.history import versions
 from l2sync.store.history.kept import Kept
+from l2sync.store.history.restore import RestoreResult
 from l2sync.store.history.restore_directories import CannotRestore
 from l2sync.store.staging import swap
 from l2sync.store.tree_store import retention_warnings
+from tests.rig.path_restore import restore_path
 from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
@@ -402,7 +404,7 @@ def test_the_newest_version_comes_back_with_all_its_attributes(keeping: Pair) ->
     change(a, "d/f", "second")
     os.removexattr(a.root / "d" / "f", "user.note")
     b.mirror(a)
-    assert b.store.history.restore(TreePath(b"d/f"), None) == ([b"d/f"], {})
+    assert restore_path(b, b"d/f") == RestoreResult([TreePath(b"d/f")])
     after = os.stat(b.root / "d" / "f")
     assert (b.root / "d" / "f").read_text() == "first"
     for field in ("st_mode", "st_uid", "st_gid", "st_mtime_ns", "st_size"):
@@ -419,7 +421,7 @@ def test_an_older_version_comes_back_by_its_name(keeping: Pair) -> None:
         change(a, "d/f", text)
         b.mirror(a)
     first = b.store.history.versions()[0]
-    b.store.history.restore(TreePath(b"d/f"), first.id)
+    restore_path(b, b"d/f", first.id)
     assert (b.root / "d" / "f").read_text() == "first"
 
 
@@ -439,7 +441,8 @@ def test_all_that_is_gone_below_a_directory_comes_back_with_the_directories(keep
     (a.root / "d" / "e").rmdir()
     (a.root / "d").rmdir()
     b.mirror(a)
-    changed, failed = b.store.history.restore(TreePath(b""), None)
+    done = restore_path(b, b"")
+    changed, failed = done.changed, done.failed
     assert sorted(changed) == [b"d", b"d/e", b"d/e/g", b"d/e/link", b"d/f"] and not failed
     assert (b.root / "d/e/g").read_text() == "deeper" and os.readlink(b.root / "d/e/link") == "g"
     assert (b.root / "stays").read_text() == "new"
@@ -460,7 +463,7 @@ def test_a_directory_that_comes_back_lets_nobody_in_who_was_kept_out(keeping: Pa
     if not known:
         b.store.index.forget([TreePath(b"d")])
         shutil.rmtree(b.root / ".l2sync/ancestors")
-    assert not b.store.history.restore(TreePath(b"d"), None)[1]
+    assert not restore_path(b, b"d").failed
     assert stat.S_IMODE(os.stat(b.root / "d").st_mode) == (0o770 if known else 0o700)
     assert ("system.posix_acl_access" in os.listxattr(b.root / "d")) == known
 
@@ -477,7 +480,7 @@ def test_a_directory_that_comes_back_lets_nobody_in_who_was_kept_out(keeping: Pa
 def test_what_was_not_kept_cannot_come_back(keeping: Pair, path: bytes, version: bytes | None, why: str) -> None:
     _, b = keeping
     with pytest.raises(CannotRestore, match=why):
-        b.store.history.restore(TreePath(path), version)
+        restore_path(b, path, version)
 
 
 def test_what_stands_in_the_way_stays(keeping: Pair) -> None:
@@ -486,15 +489,13 @@ def test_what_stands_in_the_way_stays(keeping: Pair) -> None:
     (a.root / "d").rmdir()
     b.mirror(a)
     (b.root / "d").write_text("a file of the user's")
-    assert b.store.history.restore(TreePath(b"d/f"), None) == (
+    assert restore_path(b, b"d/f") == RestoreResult(
         [],
         {b"d/f": "d is not a directory now: move it away first"},
     )
     os.unlink(b.root / "d")
     (b.root / "d" / "f").mkdir(parents=True)
-    assert b.store.history.restore(TreePath(b"d/f"), None)[1] == {
-        b"d/f": "there is a directory now: move it away first"
-    }
+    assert restore_path(b, b"d/f").failed == {b"d/f": "there is a directory now: move it away first"}
 
 
 def test_a_crash_between_the_exchange_and_the_keeping_loses_nothing(keeping: Pair) -> None:
