@@ -152,7 +152,7 @@ def test_the_versions_that_0_2_0_kept(pair: Cluster, tmp_path: Path) -> None:
 
     for path, narrowed in zip(FILES, (True, False, True), strict=True):
         done = b.ask("restore", f"www:{path}")
-        assert done.returncode == 0 and ("not recorded; chmod 644 opens it" in done.stderr) == narrowed, done
+        assert done.returncode == 0 and ("not recorded; chmod 644 gives it" in done.stderr) == narrowed, done
         pair.flush()
         for agent in pair.agents:
             assert (agent.tree / path).read_text() == "first" and not can_read(agent, path)

@@ -43,7 +43,7 @@ class LeaseFault:
         """The cause and its effect. ``unseen``: what /proc doesn't show; None if it shows all."""
         if unseen is None:
             return f"{self.cause}, so /proc is searched for open files, which is slower and can miss one just opened"
-        return f"{WITHOUT_LEASES}, because {self.cause}, and in /proc {unseen}"
+        return f"{self.cause}, and in /proc {unseen}, so {WITHOUT_LEASES}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -84,7 +84,7 @@ def test_an_idle_tree_notices_that_leases_are_turned_off_and_on(edited: Pair, mo
         assert b.store.health() is None
         found = warning(b)
         assert found is not None and found.blind and "sysctl fs.leases-enable=1" in found.remedy
-        assert found.reason.endswith("leases are turned off, and in /proc not all processes may be inspected")
+        assert found.reason.startswith("file leases are turned off, and in /proc not all processes may be inspected, ")
     assert b.store.health() is None
     assert warning(b) is None
 
