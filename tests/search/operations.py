@@ -147,6 +147,14 @@ class Commands:
                 (plan,) = msgspec.json.decode(reply.data, type=list[RestorePlan])
                 world.undone.reverted(host, lock, bool(op.n), began, plan)
 
+    async def take_back(self, problem: str) -> None:
+        """Undo an interrupted restore by the line that the status shows. A plain undo gets time to finish by itself."""
+        _, finishing, _, undoing, _ = problem.split("`")
+        is_automatic = finishing.startswith("l2sync undo") and "--force" not in finishing
+        if not is_automatic or self._world.now - self._host.started_at[-1] > 30 * SECOND:
+            with self._world.undone.running():
+                await self._ask(UndoQuery(undoing.split()[-1]))
+
     async def resolve(self, op: Operation) -> None:
         """Resolve all conflicts. ``n`` chooses `--keep`."""
         with self._changing():

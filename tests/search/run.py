@@ -242,7 +242,10 @@ def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None
 
 
 async def _attend(world: World, host: Host) -> Status | None:
-    """Ask for the status. End a pause whose `resume` has met no agent, and decide what is held with good reason."""
+    """Ask for the status. End a pause whose `resume` has met no agent, and decide what is held with good reason.
+
+    Take back a restore that was interrupted.
+    """
     with trio.move_on_after(10):
         if (status := await world.status(host)) is not None:
             tree = status.trees[0]
@@ -251,6 +254,8 @@ async def _attend(world: World, host: Host) -> Status | None:
             for failure in tree.failing:
                 if isinstance(world, PartialWorld | IgnoringWorld):
                     world.attend(host, failure.path, failure.reason)
+            for problem in (problem for problem in status.problems if problem.code == "restore"):
+                await Commands(host).take_back(problem.text)
             asks = host.in_doubt and any(problem.code == "held" for problem in status.problems)
             if asks or any(held.by == host.name for held in tree.held):
                 host.note(f"held: {'; '.join(status.reasons)}")

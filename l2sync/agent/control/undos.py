@@ -85,7 +85,9 @@ class Undos:
         for tree in trees:
             for mark in (mark for mark in self._marks.interrupted[tree] if mark.id == name):
                 self._marks.settle(tree, replace(mark, id=""))
-                raise Refusal("failed", f"{name} was interrupted before it changed anything: there is nothing to undo")
+                raise Refusal(
+                    "failed", f"{name} was interrupted, and the undo log has no change of it: nothing was undone"
+                )
 
     async def _revert(self, tree: str, page: PastPage, query: UndoQuery, purpose: Purpose) -> RestorePlan:
         assert page.deployment is not None
