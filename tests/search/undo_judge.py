@@ -93,7 +93,7 @@ class Undone(Judge):
         touched = {act.path for act in self._by_users if act.time >= began}
         left = touched | {place for path in touched for place in ancestors(path)}
         left |= {step.path.decode(errors="surrogateescape") for step in plan.steps if step.error}
-        paths = {path for views in self._views for _, view in views for path in view if not is_copy(path)}
+        paths = {path for path in self._paths_ever() if not is_copy(path)}
         return sorted(
             path for path in paths - left if touched.isdisjoint(ancestors(path)) and self._agreed(path, began)
         )
@@ -122,15 +122,22 @@ class Undone(Judge):
             if not acts:
                 self._expect(host, path, now, "the undo of other paths")
             elif (past := self._agreed(path, lock.granted)) and self._is_synced(lock):
-                is_left = not force and now != {acts[-1].after}
-                # A change of another user's path may count as his, and a directory stays for other files in it.
-                is_occupied = past == {None} and any(
-                    path in ancestors(other) for other in self.record.disks[host.number].view
-                )
-                may_stay = is_occupied or any(
-                    state is not None and state.uid for state in now | past | {acts[-1].after}
-                )
-                self._expect(host, path, now if is_left else past | now if may_stay else past, "an undo")
+                self._expect(host, path, self._outcomes(host, path, acts[-1].after, past, now, force), "an undo")
+
+    def _outcomes(
+        self, host: Host, path: str, left: State | None, past: set[State | None], now: set[State | None], force: bool
+    ) -> set[State | None]:
+        """What may stand at a path after the undo of a deployment that has ``left`` something there."""
+        is_directory = any(state is not None and state.kind == "dir" for state in now)
+        has_copies = is_directory and any(map(is_copy, self._paths_ever()))
+        if not force and now != {left}:
+            return now | past if left is None and has_copies else now  # a deleted directory stands for its copies
+        is_occupied = has_copies or any(path in ancestors(other) for other in self.record.disks[host.number].view)
+        is_of_a_user = any(state is not None and state.uid for state in now | past | {left})  # it may count as his
+        return past | now if is_of_a_user or (past == {None} and is_occupied) else past
+
+    def _paths_ever(self) -> set[str]:
+        return {path for views in self._views for _, view in views for path in view}
 
     def _is_synced(self, lock: Locked) -> bool:
         """Whether all that was done under a lock got its version then. A held deletion gets one when it is approved."""
