@@ -210,7 +210,7 @@ class Loss(Judge):
                 self._check_unmoved(act, removals)
             if not is_destroyed and not removers:
                 survives = any(disk.holds(act) for disk in self.record.disks)
-                if not survives and self._is_crowded_out(act):
+                if not survives and (self._is_crowded_out(act) or self._is_wiped_unsent(act)):
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
                 if not survives and self.record.void.get(act) == Exemption.UNDONE:
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
@@ -242,6 +242,13 @@ class Loss(Judge):
             survives = any(same_content(state, act.after) for state in self.record.disks[0].view.values())
             survives = survives or any(disk.holds(act) for disk in self.record.disks)  # a host may ignore the path
             self.check(survives, f"{act} is lost after its rename was destroyed", self.record.perished.get(act))
+
+    def _is_wiped_unsent(self, act: Act) -> bool:
+        """Whether a user has removed its conflict copy with `.l2sync` before the act's host had got that copy."""
+        wiped = (
+            other for other in self.record.wiped if same_content(other.before, act.after) and act.is_at(other.path)
+        )
+        return any(other.host != act.host and not self.world.undone.has_shown_copy(act.host, act) for other in wiped)
 
     def _is_crowded_out(self, act: Act) -> bool:
         """Whether its path has had so many writes that `max_conflicts` may have made its copy a kept version."""

@@ -13,7 +13,7 @@ from l2sync.schema.history import RestorePlan
 from .disk import State, View, ancestors, is_copy
 from .judges import Judge
 from .kernel import SECOND
-from .record import Act, Change
+from .record import Act, Change, same_content
 
 if TYPE_CHECKING:
     from .host import Host
@@ -69,6 +69,11 @@ class Undone(Judge):
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         self.note(host)
+
+    def has_shown_copy(self, host: int, act: Act) -> bool:
+        """Whether a host has ever had a conflict copy of an act."""
+        copies = ((path, state) for _, view in self._views[host] for path, state in view.items() if is_copy(path))
+        return any(act.is_at(path) and same_content(state, act.after) for path, state in copies)
 
     def _states(self, path: str, start: int, end: int) -> set[State | None]:
         """All that any host has shown at a path between two times."""
