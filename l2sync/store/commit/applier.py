@@ -65,7 +65,7 @@ from .touched_directories import TouchedDirectories
 from .unshare import SharedInodes
 from .unsynced_entries import UnsyncedEntries
 
-_IN_THE_WAY = "a socket, FIFO, device or ignored file is in the way: move it away"
+_IN_THE_WAY = "an ignored or special file, which is not synced, is in the way: move it away"
 _UNLINKED = b""
 """Stands for the staged name of a follower whose leader can't be linked into the staging area."""
 

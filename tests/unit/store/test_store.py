@@ -177,7 +177,9 @@ def test_other_kinds_are_left_out(pair: Pair) -> None:
     assert sorted(os.listdir(b.root)) == [".l2sync", "f"]
     os.mkfifo(b.root / "g")
     (a.root / "g").write_text("g")
-    assert b.mirror(a).failed == {TreePath(b"g"): "a socket, FIFO, device or ignored file is in the way: move it away"}
+    assert b.mirror(a).failed == {
+        TreePath(b"g"): "an ignored or special file, which is not synced, is in the way: move it away"
+    }
 
 
 def test_what_is_ignored_is_neither_seen_nor_missed(replica: Callable[..., Replica]) -> None:
