@@ -96,6 +96,8 @@ def check_screen(tab: Page, name: str) -> None:
     for device, width in (("phone", 360), ("desktop", 1100)):
         tab.set_viewport_size({"width": width, "height": 700})
         if place := os.environ.get("L2SYNC_SCREENSHOTS"):
-            picture(tab, Path(place) / f"{name}-{device}.png")
+            for scheme in ("dark", "light"):
+                tab.emulate_media(color_scheme=scheme)
+                picture(tab, Path(place) / f"{name}-{device}-{scheme}.png")
         assert tab.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"it is wider than a {device}"
     assert_usable_by_all(tab)

@@ -32,7 +32,7 @@ class Picture:
     view: str = "overview"
     dark: bool = False
     width: int = 1100
-    click: str = ""
+    clicks: tuple[str, ...] = ()
 
 
 def pictures() -> Iterator[Picture]:
@@ -45,10 +45,10 @@ def pictures() -> Iterator[Picture]:
     yield Picture("in-sync-dark", well, dark=True)
     yield Picture("held", held)
     yield Picture("full-disk", status((*behind, gone), (FULL, CONF), "www: 2 entries cannot be updated here"))
-    yield Picture("conflicts", well, "conflicts", click="Show the diff")
+    yield Picture("conflicts", well, "conflicts", clicks=("Show the diff",))
     yield Picture("transfer", TRANSFER)
     yield Picture("history", well, "history")
-    yield Picture("preview", well, "history", click="Restore to here")
+    yield Picture("preview", well, "history", clicks=("Undo", "Diff"))
     yield Picture("find", well, "find/www:index.html")
 
 
@@ -59,8 +59,8 @@ def take(agent: ScriptedAgent, opened: Browser, wanted: Picture, place: Path) ->
     with watched_page(opened, wanted.dark, wanted.width) as tab:
         tab.goto(f"{PAGE}#{wanted.view}")
         tab.locator("main").wait_for()
-        if wanted.click:
-            tab.get_by_text(wanted.click).first.click()
+        for text in wanted.clicks:
+            tab.get_by_text(text, exact=True).first.click()
         tab.wait_for_timeout(1500)  # for the quorum and the changes, which come a little later
         picture(tab, place / f"{wanted.name}.png")
 

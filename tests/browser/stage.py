@@ -9,8 +9,8 @@ from itertools import cycle, islice
 import msgspec
 from msgspec.structs import replace
 
-from l2sync.schema.browse import ConflictContentQuery, FileContent
-from l2sync.schema.history import Deployment, DeploymentsQuery, RestoreBeforeQuery, RestorePlan, RestoreStep
+from l2sync.schema.browse import ConflictContentQuery, FileContent, PreviewContentQuery
+from l2sync.schema.history import Deployment, DeploymentsQuery, RestorePlan, RestoreStep, UndoQuery
 from l2sync.schema.path_report import Explanation, NodeAccount, VersionInfo
 from l2sync.schema.quorum import (
     LeaseInfo,
@@ -108,14 +108,14 @@ def fill(agent: ScriptedAgent) -> None:
 def _fill_history(agent: ScriptedAgent, now_ms: int) -> None:
     paths = tuple(name.encode() for name in _FILES)
     first, second, third = (now_ms - ago_s * 1000 for ago_s in (90_210, 7305, 240))
-    agent.answers[DeploymentsQuery] = [
-        Deployment("www", "web1", first, first, b"", {"changed": 212, "added": 14}, paths),
-        Deployment("www", "web3", second, second, b"news/2027", {"added": 1}, paths[2:3]),
-        Deployment("www", "web1", third, third, b"", {"changed": 5, "added": 1, "deleted": 1}, paths),
-    ]
+    release = Deployment("www", "web1", first, first, b"", {"changed": 212, "added": 14}, paths, user="root")
+    release = replace(release, id="k3m9xq", kind="lock", label="release 42")
+    news = Deployment("www", "web3", second, second, b"news/2027", {"added": 1}, paths[2:3], id="7fd2hn", user="editor")
+    last = replace(release, first_ms=third, last_ms=third, counts={"changed": 5}, id="w8t4rc", label="release 43")
+    agent.answers[DeploymentsQuery] = [release, news, last]
     steps = [RestoreStep(path, "replace", "file", 700 * len(path), "web2") for path in paths[:5]]
-    steps += [RestoreStep(paths[5], "delete", "file"), RestoreStep(paths[6], "create", "file", 68, "web2")]
-    agent.answers[RestoreBeforeQuery] = RestorePlan("www", b"", third / 1000, "1", tuple(steps))
+    agent.answers[UndoQuery] = [RestorePlan("www", b"", third / 1000, "1", tuple(steps), undone=last)]
+    agent.answers[PreviewContentQuery] = agent.answers[ConflictContentQuery]
 
 
 def _workloads(now: int) -> Iterator[SettingInfo]:

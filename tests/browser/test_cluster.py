@@ -143,7 +143,7 @@ def test_the_page_says_that_the_agent_is_gone_and_that_it_is_back(cluster: Clust
     expect(headline).to_have_text("In sync on 3 of 3 hosts")
     cluster.agents[0].end()
     expect(headline).to_have_text("The agent on web0 doesn't answer")
-    expect(tab.get_by_text("The gate says: no agent answers")).to_be_visible()
+    expect(tab.get_by_text("The gate reports: no agent answers")).to_be_visible()
     cluster.agents[0].start()
     expect(headline).to_have_text("In sync on 3 of 3 hosts")
 

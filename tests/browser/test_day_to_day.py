@@ -16,7 +16,7 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from l2sync.agent.config.file import load_config
-from l2sync.schema.requests import ReloadQuery, RescanQuery
+from l2sync.schema.requests import FlushQuery, ReloadQuery, RescanQuery
 from tests.rig.agents import Agent, Cluster
 
 from .browsing import PAGE, Gate, browser, check_screen, watched_page
@@ -55,6 +55,11 @@ def write(agent: Agent, files: dict[str, str]) -> None:
         (agent.tree / name).write_text(text)
 
 
+def end_deployments(cluster: Cluster) -> None:
+    for agent in cluster.agents:
+        agent.request(FlushQuery(ends_deployment=True))
+
+
 def assert_all_have(cluster: Cluster, directory: str, files: dict[str, str]) -> None:
     cluster.flush()
     for agent in cluster.agents:
@@ -65,9 +70,9 @@ def region(tab: Page, name: str) -> Locator:
     return tab.get_by_role("region", name=name)
 
 
-def confirm_restore(tab: Page) -> None:
-    tab.get_by_role("button", name="Restore on all hosts").click()
-    tab.get_by_role("dialog").get_by_role("button", name="Restore").click()
+def confirm(tab: Page, verb: str) -> None:
+    tab.get_by_role("button", name=f"{verb} on all hosts").click()
+    tab.get_by_role("dialog").get_by_role("button", name=verb).click()
 
 
 def run_shown(agent: Agent, part: Locator) -> str:
@@ -98,7 +103,7 @@ def test_a_conflict_has_a_diff_unless_it_is_private(cluster: Cluster, tab: Page)
     expect(lines).to_contain_text(["@@", "<h1>Grüße</h1>", "-⇥ <script>alert(0)", "+⇥ <script>alert(1)", "The end"])
     check_screen(tab, "diff")
     key_conflict.get_by_role("button", name="Show the diff").click()
-    expect(key_conflict).to_contain_text("not every user of this host may read it")
+    expect(key_conflict).to_contain_text("not every user of web0 may read it")
     assert "secret" not in tab.content()
     assert "+secret 1" in run_shown(first, key_conflict)
     status = tab.evaluate("fetch('l2sync/v1/conflicts/diff?path=www:index.html').then(reply => reply.status)")
@@ -125,38 +130,84 @@ def test_a_search_leads_to_a_version_that_another_host_keeps(cluster: Cluster, t
     assert_all_have(cluster, "docs", {"docs/Report.txt": "good"})
 
 
-def test_a_deployment_is_undone_and_so_is_the_restore(cluster: Cluster, tab: Page) -> None:
+def test_an_undo_reverts_one_deployment_and_leaves_later_changes(cluster: Cluster, tab: Page) -> None:
+    first, second, third = cluster.agents
+    page = "<?php\n$title = 'Shop';\n$currency = '%s';\nrender($title);\n"
+    good = {"shop/index.php": page % "EUR", "shop/cart.php": "cart 1\n", "shop/old.css": "old\n"}
+    write(second, good)
+    cluster.flush()
+    script = 'printf %s "$1" >index.php; echo cart 2 >cart.php; echo new >new.css; rm old.css'
+    deploy = ["sh", "-c", f"cd {first.tree}/shop; {script}", "sh", page % "USD"]
+    assert first.ask("lock", "-m", "release 43", str(first.tree / "shop"), "--", *deploy).returncode == 0
+    cluster.flush()
+    later = {"shop/order.pdf": "order", "shop/cart.php": "hotfix\n"}
+    write(third, later)
+    cluster.flush()
+    tab.goto(f"{PAGE}#history")
+    rows = region(tab, "History").get_by_role("listitem")
+    release = rows.filter(has_text="release 43").last
+    expect(release).to_contain_text("root@web0")
+    name = release.locator("code").first.inner_text()
+    release.get_by_role("link", name=f"Undo {name}").click()
+    expect(region(tab, "Preview")).to_contain_text("1 to delete, 1 to bring back, 1 to replace")
+    expect(region(tab, "Changed since")).to_contain_text(re.compile("shop/cart.php.*changed on web2"))
+    tab.get_by_role("button", name="Diff of shop/index.php").click()  # only the other hosts keep that version
+    lines = tab.get_by_role("group", name="Differences").locator("div")
+    expect(lines).to_contain_text(["-$currency = 'USD';", "+$currency = 'EUR';"])
+    check_screen(tab, "undo")
+    confirm(tab, "Undo")
+    expect(region(tab, "Partly undone")).to_contain_text("shop/cart.php was changed since")
+    assert_all_have(cluster, "shop", good | later)
+    tab.get_by_role("link", name="Preview with force").click()
+    expect(region(tab, "Preview")).to_contain_text(re.compile("1 to replace.*With force"))
+    confirm(tab, "Undo")
+    expect(region(tab, "Undone")).to_contain_text("1 replaced")
+    assert_all_have(cluster, "shop", later | good)
+    tab.get_by_role("link", name="Undo this undo").click()
+    confirm(tab, "Undo")
+    expect(region(tab, "Undone")).to_contain_text("1 replaced")
+    assert_all_have(cluster, "shop", good | later)
+    tab.get_by_role("link", name="Back to the history").click()
+    expect(rows.filter(has_text=f"undo of {name}")).to_have_count(2)
+    expect(release).to_contain_text("undone by")
+    check_screen(tab, "history-of-undos")
+
+
+def test_a_tree_is_restored_to_a_time_and_that_is_undone(cluster: Cluster, tab: Page) -> None:
     first, second, third = cluster.agents
     good = {f"site/p{number}.php": f"good {number}" for number in range(1, 31)}
     bad = {f"site/p{number}.php": f"broken {number}" for number in range(30)}
+    end_deployments(cluster)
     write(second, good)
     cluster.flush()
     tab.goto(f"{PAGE}#history")
     rows = region(tab, "History").get_by_role("listitem")
-    earlier = rows.filter(has_text="web1").first
-    expect(earlier).to_be_visible()
-    write(third, bad)  # it has written nothing before, so this is a deployment of its own
+    expect(rows.filter(has_text="www:site")).to_be_visible()
+    write(third, bad)
     (third.tree / "site/p30.php").unlink()
     cluster.flush()
-    expect(rows.first).to_contain_text(re.compile("web2.*changed.*added.*deleted"))
+    expect(rows.first).to_contain_text(re.compile("web2.*www:site.*changed.*added.*deleted"))
     check_screen(tab, "history")
-    earlier.get_by_role("link", name="Restore to here").click()
+    rows.first.get_by_role("link", name="Restore tree to before this").click()
+    expect(region(tab, "Preview")).to_contain_text("also removes all later changes")
+    tab.get_by_role("button", name="Diff of site/p30.php").click()
+    expect(tab.get_by_role("group", name="Differences")).to_contain_text("+good 30")
     expect(region(tab, "Preview")).to_contain_text("1 to delete, 1 to bring back, 29 to replace")
     check_screen(tab, "preview")
     # A file that the preview has not shown is not deleted
     late = {"site/late.php": "late"}
     write(first, late)
     cluster.flush()
-    confirm_restore(tab)
+    confirm(tab, "Restore")
     expect(tab.get_by_text("files have changed since the preview")).to_be_visible()
     expect(region(tab, "Preview")).to_contain_text("2 to delete")
     assert_all_have(cluster, "site", bad | late)
-    confirm_restore(tab)
+    confirm(tab, "Restore")
     expect(region(tab, "Restored")).to_contain_text("2 deleted, 1 brought back, 29 replaced")
     assert_all_have(cluster, "site", good)
     tab.get_by_role("link", name="Undo this restore").click()
-    confirm_restore(tab)
-    expect(region(tab, "Restored")).to_contain_text("1 deleted, 2 brought back, 29 replaced")
+    confirm(tab, "Undo")
+    expect(region(tab, "Undone")).to_contain_text("1 deleted, 2 brought back, 29 replaced")
     assert_all_have(cluster, "site", bad | late)
 
 
@@ -228,11 +279,13 @@ def test_the_commands_of_the_setup_work_as_shown(cluster: Cluster, tab: Page) ->
     run_shown(first, region(tab, "Ignore rules"))
     tab.reload()
     expect(tab.get_by_role("group", name="Current rules").locator("div")).to_have_text(["*.tmp", "ann's *.log"])
-    tree, configuration = region(tab, "Add a tree"), region(tab, "Configuration of this host")
+    tree, configuration = region(tab, "Add a tree"), region(tab, "Change the configuration")
     tree.get_by_label("Name").fill("conf")
     tree.get_by_label("Directory").fill(str(second.place / "my conf"))
     configuration.get_by_label("Key").fill("tree.www.exclude")
     configuration.get_by_label("Value").fill('["media/"]')
+    expect(region(tab, "Current configuration of web0")).to_contain_text(f"Tree www {first.tree}")
+    expect(region(tab, "Current configuration of web0")).to_contain_text("Hosts: web0, web1 and web2")
     check_screen(tab, "setup")
     tree.get_by_role("button", name="Copy").click()
     tab.get_by_label("New pattern").press("Control+V")

@@ -5,9 +5,11 @@ from __future__ import annotations
 import time
 
 import pytest
+from msgspec.structs import replace
 from playwright.sync_api import Page, expect
 
-from l2sync.schema.history import Deployment, DeploymentsQuery, RestoreBeforeQuery, RestorePlan, RestoreStep
+from l2sync.schema.browse import FileContent, PreviewContentQuery
+from l2sync.schema.history import Deployment, DeploymentsQuery, RestoreBeforeQuery, RestorePlan, RestoreStep, UndoQuery
 from l2sync.schema.requests import failure
 from tests.unit.cli.screens import status
 
@@ -31,22 +33,55 @@ def test_a_long_plan_begins_with_what_is_lost(agent: ScriptedAgent, tab: Page) -
     ]
     agent.tell(status(PEERS, (WWW,)))
     agent.answers[DeploymentsQuery] = [
-        Deployment("www", "web2", NOW * 1000 + 250, NOW * 1000 + 900, b"a/\xff\xfb>", {"added": 1}, ())
+        Deployment("www", "web2", NOW * 1000 + 250, NOW * 1000 + 900, b"a", {"added": 1}, ())
     ]
     agent.answers[RestoreBeforeQuery] = RestorePlan("www", b"site", NOW, "1", tuple(steps), ("web5 runs 0.2.0",))
     tab.goto(f"{PAGE}#history")
-    tab.get_by_role("link", name="Undo").click()
+    tab.get_by_role("link", name="Restore tree to before this").click()
     expect(tab.get_by_role("region", name="Cannot be restored")).to_contain_text("no host keeps it")
     rows = tab.get_by_role("region", name="Steps").get_by_role("listitem")
     expect(rows).to_have_count(50)
-    expect(rows.first).to_have_text("deletesite/<b>new")
+    expect(rows.first).to_have_text("deletesite/<b>newDiff")
     check_screen(tab, "long-plan")
     tab.get_by_role("button", name="Next").click()
     expect(rows.first).to_contain_text("p49.php")
     tab.get_by_role("button", name="Restore on all hosts").click()
-    expect(tab.get_by_role("dialog").locator("p")).to_contain_text(["10,000 to replace", "1 path cannot", "web5 runs"])
+    expect(tab.get_by_role("dialog").locator("p")).to_contain_text(
+        ["10,000 to replace", "later changes", "1 path cannot", "web5 runs"]
+    )
     tab.get_by_role("button", name="Cancel").click()
-    assert restores(agent) == [(b"www:a/\xff\xfb>", NOW + 0.25, True)]
+    assert restores(agent) == [(b"www", NOW + 0.25, True)]
+
+
+def test_uploads_hide_no_deployment_and_each_kind_is_marked(agent: ScriptedAgent, tab: Page) -> None:
+    first = Deployment("www", "web2", NOW * 1000, NOW * 1000, b"site", {"changed": 1}, (b"site/a",), user="root")
+    upload = replace(first, user="www-data", directory=b"uploads/2027", paths=(b"uploads/2027/a.pdf",))
+    deployments = [
+        replace(first, id="aaaaaa", kind="lock", label="release <b>43"),
+        replace(first, id="bbbbbb", kind="undo", undoes="aaaaaa"),
+        replace(first, id="cccccc", kind="restore", label="to 14:05", unfinished=True),
+        *(replace(upload, id=f"u{number:05}") for number in range(200)),
+    ]
+    agent.tell(status(PEERS, (WWW,)))
+    agent.answers[DeploymentsQuery] = deployments
+    step = RestoreStep(b"site/\xff\xfb>", "replace", "file")
+    agent.answers[UndoQuery] = [RestorePlan("www", b"site", NOW, "1", (step,), undone=deployments[2])]
+    agent.answers[PreviewContentQuery] = [FileContent(), FileContent(withheld="private")]
+    tab.goto(f"{PAGE}#history")
+    rows = tab.get_by_role("region", name="History").get_by_role("listitem")
+    expect(rows).to_have_count(7)
+    marks = ["197 earlier deployments by www-data@web2", "restore to 14:05 interrupted", "undo of aaaaaa"]
+    expect(rows).to_contain_text([*marks, "root@web2 release <b>43 undone by bbbbbb"])
+    check_screen(tab, "busy-history")
+    tab.get_by_role("button", name="197 earlier").click()
+    expect(rows.last).to_have_text("Show older deployments")
+    tab.reload()
+    tab.get_by_role("link", name="Undo cccccc").click()
+    tab.get_by_role("button", name="Diff of site/").click()
+    expect(tab.get_by_role("region", name="Steps")).to_contain_text("not every user of web1 may read it")
+    undo, diff = (query for query in agent.asked if isinstance(query, UndoQuery | PreviewContentQuery))
+    assert undo == UndoQuery("cccccc", "www", dry_run=True) and not restores(agent)
+    assert (diff.where.word, diff.undo) == (b"www:site/\xff\xfb>", "cccccc")
 
 
 def test_a_time_before_the_history_is_refused_with_the_reason(agent: ScriptedAgent, tab: Page) -> None:

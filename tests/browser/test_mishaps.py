@@ -115,7 +115,7 @@ def test_only_what_was_shown_is_approved(agent: ScriptedAgent, tab: Page) -> Non
     agent.tell(now(replace(told, trees=(screens.WWW, more))))
     expect(tab.get_by_text("784 of 784 entries")).to_have_count(1)
     tab.get_by_role("button", name="Delete them", exact=True).click()
-    expect(tab.get_by_text("what is held has changed meanwhile")).to_be_visible()
+    expect(tab.get_by_text("the held deletions have changed meanwhile")).to_be_visible()
     assert agent.asked == []
 
 
@@ -130,7 +130,7 @@ def test_a_thousand_files_that_cannot_be_settled_do_not_cover_the_page(agent: Sc
     tab.get_by_role("button", name="Keep the newest", exact=True).click()
     expect(tab.get_by_text("0 conflicts resolved")).to_be_visible()
     expect(tab.locator("#notices")).to_contain_text("0: No space left on device")
-    expect(tab.locator("#notices")).to_contain_text("997 other")
+    expect(tab.locator("#notices")).to_contain_text("997 more conflicts")
     assert tab.locator(".notice").count() < 6
 
 
@@ -141,7 +141,7 @@ def test_all_files_that_fail_are_counted(agent: ScriptedAgent, tab: Page) -> Non
     agent.tell(now(screens.status((screens.WEB2, screens.WEB3), (www,), "www: 5000 entries cannot be updated here")))
     tab.goto(PAGE)
     needs = tab.get_by_role("region", name="Needs you")
-    expect(needs).to_contain_text("0 and 99 others cannot be updated here: No space left on device")
+    expect(needs).to_contain_text("0 and at least 99 other paths cannot be updated on web1: No space left on device")
     expect(needs).to_contain_text("4,900 more paths")
 
 

@@ -42,7 +42,7 @@ SITUATIONS = {
         (replace(screens.WWW, state="partial", excluded=(ExcludedInfo("web2", "paused on web2", paused=True),)),),
         "www: paused on web2",
     ),
-    "Not in sync: www has other options on web2": screens.status(
+    "Not in sync: www has different options on web2": screens.status(
         (screens.WEB2, screens.WEB3),
         (replace(screens.WWW, state="partial", excluded=(ExcludedInfo("web2", "not synced with web2"),)),),
         "www: not synced with web2",
@@ -198,7 +198,7 @@ def test_queues_tell_what_waits_and_what_has_failed(agent: ScriptedAgent, tab: P
     expect(rows).to_have_text(
         [
             re.compile("120.*3 messages wait, 1 message failed.*oldest: 2 h.*l2sync queue recv --dead 120"),
-            re.compile("builds.*1 message waits, 2 messages being worked on.*oldest: 90 s"),
+            re.compile("builds.*1 message waits, 2 messages in progress.*oldest: 90 s"),
             re.compile("mails.*empty"),
         ]
     )

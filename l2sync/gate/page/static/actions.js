@@ -5,7 +5,7 @@ import { state, update } from "./state.js";
 import { confirmed, notice } from "./ui.js";
 import { count, dateTime } from "./words.js";
 
-const REMOVED = "All other versions are removed on all hosts. They stay among the kept versions if keep_versions_days is set.";
+const REMOVED = "The other versions are removed on all hosts. If keep_versions_days is set, you can restore them under Find.";
 const MOST_TOLD = 3;
 const PAUSES_S = { "For 15 minutes": 900, "For 1 hour": 3600, "For 4 hours": 14_400, "For 1 day": 86_400, "For 1 week": 604_800, "Until it is resumed": 0 };
 
@@ -20,12 +20,12 @@ export async function act(path, body) {
 }
 
 export async function approve(tree, holders, lines) {
-  const title = holders ? `Make all hosts like ${holders}, deletions included?` : "Delete these files on all hosts?";
-  const yes = holders ? "Make them alike" : "Delete them";
+  const title = holders ? `Make ${tree.name} on all hosts match ${holders}, including deletions?` : `Delete these files of ${tree.name} on all hosts?`;
+  const yes = holders ? "Make them match" : "Delete them";
   if (!(await confirmed({ title, text: lines, yes, danger: true }))) return;
   const now = state.status.trees.find((one) => one.name === tree.name);
   if (JSON.stringify(now?.held) !== JSON.stringify(tree.held)) {
-    notice(`${tree.name}: what is held has changed meanwhile. Nothing was approved`, true);
+    notice(`${tree.name}: the held deletions have changed meanwhile, so nothing was approved. Check them again.`, true);
     return;
   }
   const done = await act("/approve", { path: tree.name });
@@ -33,14 +33,14 @@ export async function approve(tree, holders, lines) {
 }
 
 export async function restoreTree(tree, holders) {
-  const title = `Replace the files of ${tree.name} on ${holders} by those of the other hosts?`;
+  const title = `Replace the files of ${tree.name} on ${holders} with those of the other hosts?`;
   if (holders && !(await confirmed({ title, yes: "Replace them", danger: true }))) return;
   const done = await act("/restore", { path: tree.name });
   if (done) notice(done.text || `${tree.name}: restored`);
 }
 
 export async function pause(tree) {
-  const text = ["This host neither sends nor receives its changes meanwhile. The other hosts go on, and both sides' changes are merged afterwards."];
+  const text = [`${state.status.node.name} stops sending and receiving changes of ${tree}. The other hosts keep syncing, and all changes are merged when you resume.`];
   const title = `Pause ${tree} on ${state.status.node.name}?`;
   const chosen = await confirmed({ title, text, yes: "Pause", options: Object.keys(PAUSES_S), label: "Duration" });
   const done = chosen && (await act("/pause", { tree, for_s: PAUSES_S[chosen] }));
@@ -57,17 +57,17 @@ export async function rescan(tree) {
   const done = await act("/rescan", tree ? { tree } : {});
   if (!done) return;
   const found = Object.values(done.changes ?? {}).reduce((sum, one) => sum + one, 0);
-  notice(`Scanned: ${count(found, "change")} found`);
+  notice(`Scanned ${tree ?? "all trees"}: ${count(found, "change")} found`);
 }
 
 export async function ban(name) {
-  const text = ["No host of the cluster will speak with it, until the ban is lifted: l2sync unban."];
-  if (!(await confirmed({ title: `Exclude ${name} from the cluster?`, text, yes: "Ban it", danger: true }))) return;
+  const text = [`All hosts will ignore ${name}. To lift the ban, run l2sync unban.`];
+  if (!(await confirmed({ title: `Ban ${name} from the cluster?`, text, yes: "Ban it", danger: true }))) return;
   if (await act("/ban", { node: name })) notice(`${name} is banned`);
 }
 
 export async function forget(name) {
-  const text = ["It is no longer expected. If it comes back, it is welcome all the same."];
+  const text = [`${name} will no longer be reported as away. It can still rejoin the cluster.`];
   if (!(await confirmed({ title: `Forget ${name}?`, text, yes: "Forget it" }))) return;
   const done = await act("/forget", { node: name });
   if (done) notice([`${name} is forgotten`, done.text].filter(Boolean).join("; "));
@@ -98,7 +98,7 @@ export async function resolveAll(files) {
   if (done) {
     const failed = done.filter((one) => one.failed);
     tellResolved(failed.slice(0, MOST_TOLD));
-    if (failed.length > MOST_TOLD) notice(`and ${count(failed.length - MOST_TOLD, "other")}`, true);
+    if (failed.length > MOST_TOLD) notice(`${count(failed.length - MOST_TOLD, "more conflict")} could not be resolved`, true);
     notice(`${count(done.length - failed.length, "conflict")} resolved`);
   }
   await loadConflicts();
@@ -107,8 +107,8 @@ export async function resolveAll(files) {
 function tellResolved(results) {
   for (const one of results) {
     if (one.failed) notice(`${one.path}: ${one.failed}`, true);
-    else if (one.renamed?.length) notice(`${one.path}: both are kept. The other one is now ${one.renamed.join(", ")}`);
-    else notice(`${one.path}: the version of ${one.author} is kept`);
+    else if (one.renamed?.length) notice(`${one.path}: all versions are kept. The conflict copy is now ${one.renamed.join(", ")}`);
+    else notice(`${one.path}: the version from ${one.author} is kept`);
   }
 }
 
@@ -128,16 +128,16 @@ export async function startWorkload(name) {
 }
 
 export async function stopWorkload(name) {
-  const text = ["No host will run it until somebody starts it."];
+  const text = [`No host will run ${name} until you start it again.`];
   if (!(await confirmed({ title: `Stop ${name}?`, text, yes: "Stop it", danger: true }))) return;
   if (await act(workload(name, "stop"))) notice(`${name} will stop`);
   await loadWorkloads();
 }
 
 export async function moveWorkload(name, hosts) {
-  const text = ["It stops where it is, and then starts there."];
+  const text = [`${name} stops on its current host, then starts on the one you choose.`];
   const host = await confirmed({ title: `Move ${name} to which host?`, text, yes: "Move it", options: hosts });
-  if (host && (await act(workload(name, "move"), { host }))) notice(`${name} moves to ${host}`);
+  if (host && (await act(workload(name, "move"), { host }))) notice(`${name} is moving to ${host}`);
   await loadWorkloads();
 }
 

@@ -17,7 +17,7 @@ let loadAgain = false;
 
 export function changesView({ changes, changesIn }) {
   const shown = [...changes.values()].filter((one) => !changesIn || one.tree === changesIn).slice(-MAX_SHOWN);
-  const none = h("p", { class: "none" }, "Nothing has changed yet.");
+  const none = h("p", { class: "none" }, `No file in ${changesIn || "any tree"} has changed in the last 24 hours.`);
   const list = h("ul", { class: "changes" }, shown.reverse().map(changeRow));
   return part("log", "Changes", treeFilter(), shown.length ? list : none);
 }

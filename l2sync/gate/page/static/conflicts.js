@@ -1,9 +1,11 @@
 // Files that hosts changed at the same time: their versions, side by side, to choose from.
 
-import { resolve, resolveAll } from "./actions.js";
-import { diffPart, isCompared, toggleDiff } from "./diff.js";
+import { load, resolve, resolveAll } from "./actions.js";
+import { command, quotePlace } from "./commands.js";
+import { diffPart } from "./diff.js";
 import { h } from "./dom.js";
 import { part, placeholder } from "./parts.js";
+import { state, update } from "./state.js";
 import { amount, count, dateTime, exactMoment } from "./words.js";
 
 const MOST = 100;
@@ -39,8 +41,29 @@ function file(key, copies, diff) {
       copies.map((copy) => diffButton(copy, copies.length > 1)),
       h("button", { act: () => resolve(first, null) }, versions.length > 2 ? "Keep all as files" : "Keep both as files"),
     ),
-    copies.filter(isCompared).map((copy) => diffPart(copy, diff)),
+    copies.filter(isCompared).map((copy) => copyDiff(copy, diff)),
   );
+}
+
+function isCompared(copy) {
+  return state.compared?.tree === copy.tree && state.compared.path_base64 === copy.path_base64;
+}
+
+function toggleDiff(copy) {
+  update({ compared: isCompared(copy) ? null : copy, diff: null });
+  loadDiff();
+}
+
+export function loadDiff() {
+  if (!state.compared) return;
+  const { tree, path_base64 } = state.compared;
+  load("diff", `/conflicts/diff?${new URLSearchParams({ tree, path_base64 })}`);
+}
+
+function copyDiff(copy, diff) {
+  const sides = [copy.stands ? `current version, from ${copy.stands.author}` : "no current version", `conflict copy, from ${copy.author || "an unknown host"}`];
+  const line = `l2sync conflicts --diff ${quotePlace(copy.tree, copy.of_base64 || copy.path_base64)}`;
+  return diffPart(diff, sides, [h("p", { class: "dim" }, `To see the whole diff, run as root on ${state.status.node.name}:`), command(line)]);
 }
 
 function diffButton(copy, several) {
@@ -49,7 +72,7 @@ function diffButton(copy, several) {
 }
 
 function version(conflict, one, newest) {
-  const notes = [one.now ? "has the name now" : "conflict copy", ...(newest ? ["newest"] : [])];
+  const notes = [one.now ? "current version" : "conflict copy", ...(newest ? ["newest"] : [])];
   const name = `Keep this version, by ${one.author || "an unknown host"},`;
   return h(
     "li",

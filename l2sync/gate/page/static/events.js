@@ -12,7 +12,7 @@ const TONES = { in_sync: "good", out_of_sync: "busy", conflict: "warn", held: "b
 const STATES = { online: "good", offline: "warn", master: "good", running: "good", waiting: "warn", paused: "warn", resumed: "good", ok: "good", warning: "warn", critical: "bad" };
 
 export function eventsView({ events }) {
-  const none = h("p", { class: "none" }, "Nothing has happened within a day.");
+  const none = h("p", { class: "none" }, `${state.status.node.name} has had no events in the last 24 hours.`);
   const shown = events.slice(-MOST).reverse();
   return part("events", "Events", null, shown.length ? h("ul", { class: "changes events" }, shown.map(row)) : none);
 }

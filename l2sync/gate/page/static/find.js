@@ -11,7 +11,7 @@ const TONES = { same: "good", older: "busy", concurrent: "busy" };
 const REMARKS = {
   pending: "it is",
   receiving: "it is being received",
-  failing: "the newest version cannot be put in place:",
+  failing: "the newest version cannot be applied:",
   unreadable: "it cannot be read:",
   ignored: "it is ignored by",
   excluded: "it is excluded by",
@@ -47,14 +47,14 @@ export function findView({ path, why, versions, matches }) {
     h("button", { type: "submit" }, "Find"),
   );
   const results = [isSearch(path) && found(matches, path), (!path || isWholePath(path)) && [path && account(why), kept(versions, path)]];
-  return [part("find", "Find a file", "What each host has, and what can be brought back", search), results];
+  return [part("find", "Find a file", "Each host's version, and the earlier versions that can be restored", search), results];
 }
 
 function found(result, path) {
   const waiting = placeholder(result, "Searching");
   if (waiting) return waiting;
   const { matches, complete } = result;
-  if (!matches.length) return h("p", { class: "none" }, complete ? `No name contains ${readable(path)}.` : "Nothing was found in time. Enter the whole path.");
+  if (!matches.length) return h("p", { class: "none" }, complete ? `No name contains ${readable(path)}.` : "The search timed out without a match. Enter the full path.");
   const number = count(matches.length, "path");
   return part("matches", "Matches", complete ? number : `The first ${number}: type more of the name`, h("ul", { class: "paths" }, matches.map(matchRow)));
 }
@@ -114,7 +114,7 @@ function account(why) {
 }
 
 function newestText(newest) {
-  if (!newest) return "No host that answered knows this path";
+  if (!newest) return "No host that answered has a record of this path";
   const who = newest.author || "an unknown host";
   if (newest.kind === "tombstone") return `Deleted on ${who}`;
   const size = newest.kind === "file" ? `, ${amount(newest.size)}` : "";
@@ -126,18 +126,18 @@ function stateText(node, newest) {
   const texts = {
     same: newest?.kind === "tombstone" ? "has deleted it" : "has the newest version",
     older: `has an older version: ${version}`,
-    concurrent: `has another version: ${version}`,
-    none: "does not know this path",
+    concurrent: `has a conflicting version: ${version}`,
+    none: "has no record of this path",
     "no tree": "does not have this tree",
-    excluded: "does not store this path",
+    excluded: "excludes this path",
     silent: "did not answer in time",
-    unreachable: `cannot be reached${node.last_seen_s === null ? "" : `, last heard ${span(node.last_seen_s)} ago`}`,
+    unreachable: `cannot be reached${node.last_seen_s === null ? "" : `, last seen ${span(node.last_seen_s)} ago`}`,
   };
   return texts[node.state] ?? node.state;
 }
 
 function remarkText({ about, text, again_s: again }) {
-  const next = again === null ? "" : ` (next try in ${span(again)})`;
+  const next = again === null ? "" : ` (next retry in ${span(again)})`;
   return `${[REMARKS[about], text].filter(Boolean).join(" ")}${next}`;
 }
 
@@ -147,7 +147,7 @@ function kept(reply, path) {
   const { versions } = reply;
   const warnings = reply.warnings.map(warning);
   const title = path ? "Earlier versions" : "Latest versions that were replaced or deleted";
-  if (!versions.length) return part("kept", title, null, warnings, h("p", { class: "none" }, "None are kept. The setting keep_versions_days says for how long they are."));
+  if (!versions.length) return part("kept", title, null, warnings, h("p", { class: "none" }, "No host keeps an earlier version. The setting keep_versions_days says how long versions are kept."));
   const aside = versions.length > MOST && `the newest ${MOST} of ${count(versions.length, "version")}`;
   return part("kept", title, aside, warnings, h("ul", { class: "kept" }, versions.slice(-MOST).reverse().map(row)));
 }
@@ -158,7 +158,7 @@ function row(one) {
     "li",
     { key: `${one.tree} ${one.path_base64} ${one.id}` },
     h("code", {}, `${one.tree}:`, h("bdi", {}, one.path)),
-    h("span", {}, `of ${dateTime(one.mtime_ns / 1e9)}`),
+    h("span", {}, `modified ${dateTime(one.mtime_ns / 1e9)}`),
     h("span", { class: "dim" }, `replaced ${moment(one.kept_ns / 1e9)}`, one.hosts?.length > 0 && `, kept on ${names(one.hosts)}`),
     h("span", { class: "dim" }, size),
     h("button", { act: () => restoreVersion(one), "aria-label": `Restore ${one.path} as of ${dateTime(one.mtime_ns / 1e9)}` }, "Restore"),

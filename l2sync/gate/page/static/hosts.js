@@ -56,12 +56,12 @@ function treeHere(status, tree) {
 function treeOnPeer(tree, peer) {
   const excluded = tree.excluded?.find((one) => one.node === peer.name);
   if (excluded?.paused) return { tone: "warn", text: excluded.until ? `paused until ${moment(excluded.until)}` : "paused" };
-  if (excluded) return { tone: "bad", text: "other options" };
+  if (excluded) return { tone: "bad", text: "different options" };
   if (tree.missing_on?.includes(peer.name)) return { tone: "wait", text: "not configured" };
   const held = tree.held.find((one) => one.by === peer.name);
-  if (held) return held.waiting ? { tone: "warn", text: "deletions wait" } : { tone: "bad", text: "held" };
+  if (held) return held.waiting ? { tone: "warn", text: "deletions delayed" } : { tone: "bad", text: "held" };
   const refusal = tree.refused.find((one) => one.node === peer.name);
-  if (refusal) return { tone: "warn", text: `${count(refusal.count, "file")} failing` };
+  if (refusal) return { tone: "warn", text: `at least ${count(refusal.count, "file")} failing` };
   const lack = lackOf(tree, peer.name);
   if (lack) return { tone: "busy", text: `lacks ${lack}` };
   // To equal this host's copy is not enough: both may lack the changes of a third. An older agent knows no more.

@@ -4,15 +4,14 @@ import { loadCaller, loadConflicts, loadQuorum, loadSegments, loadWorkloads } fr
 import { hasToken, listen as hear, Refused, setToken } from "./api.js";
 import { attention } from "./attention.js";
 import { addChange, changesView, loadChanges } from "./changes.js";
-import { conflictsView } from "./conflicts.js";
-import { loadDiff } from "./diff.js";
+import { conflictsView, loadDiff } from "./conflicts.js";
 import { h, listen, patch } from "./dom.js";
 import { addEvent, eventsView, loadEvents } from "./events.js";
 import { findView, loadFind, showPath } from "./find.js";
-import { historyView, loadHistory } from "./history.js";
+import { followHistory, historyView, loadHistory } from "./history.js";
 import { overview } from "./overview.js";
 import { mark } from "./parts.js";
-import { loadPlan, restoreView } from "./restore.js";
+import { loadRestore, loadUndo, restoreView } from "./restore.js";
 import { loadIgnoreFile, loadSetup, setupView } from "./setup.js";
 import { lookOf } from "./severity.js";
 import { situation, TONES } from "./situation.js";
@@ -25,8 +24,9 @@ const VIEWS = {
   overview: { title: "Overview", draw: overview },
   conflicts: { title: "Conflicts", draw: conflictsView, load: loadConflictsAndDiff, follow: () => state.compared && loadConflictsAndDiff() },
   find: { title: "Find", suffix: " a file", draw: findView, load: loadFind },
-  history: { title: "History", draw: historyView, load: loadHistory, follow: loadHistory },
-  restore: { under: "history", draw: restoreView, load: loadPlan },
+  history: { title: "History", draw: historyView, load: loadHistory, follow: followHistory },
+  restore: { under: "history", draw: restoreView, load: loadRestore },
+  undo: { under: "history", draw: restoreView, load: loadUndo },
   changes: { title: "Changes", draw: changesView },
   events: { title: "Events", draw: eventsView },
   setup: { draw: setupView, load: loadSetup },
@@ -55,7 +55,7 @@ function handleInput({ target }) {
   if (target.name === "ignoreTree") loadIgnoreFile();
   if (target.id === "tree") {
     update({ changesIn: target.value });
-    VIEWS[state.view].follow?.();
+    VIEWS[state.view].load?.();
   }
 }
 
@@ -130,8 +130,8 @@ function askToken() {
       h("input", { id: "token", name: "token", type: "password", autocomplete: "off", required: true }),
       h("button", { type: "submit" }, "Continue"),
     ),
-    hasToken() && h("p", { class: "why" }, "The gate doesn't know this token."),
-    h("p", { class: "none" }, "An administrator makes one with l2sync token add. It is kept until you close this tab."),
+    hasToken() && h("p", { class: "why" }, "The gate doesn't know this token. Check it, or ask for a new one."),
+    h("p", { class: "none" }, "To create a token, run l2sync token add as root on the gate's host. The browser keeps it until you close this tab."),
   );
 }
 

@@ -63,7 +63,7 @@ function pathLine({ tree, path, exact, text }) {
 
 function trees(status) {
   const rows = [...status.trees.map((tree) => treeRow(status, tree)), ...(status.other_trees ?? []).map(otherTreeRow)];
-  const none = h("p", { class: "none" }, "No tree is configured on this host.");
+  const none = h("p", { class: "none" }, `No tree is configured on ${status.node.name}. To add one, see Setup.`);
   return part("trees", "Trees", null, rows.length ? h("ul", { class: "rows" }, rows) : none);
 }
 
@@ -82,7 +82,7 @@ function treeRow(status, tree) {
     mayOperate() && pauseButton(tree),
     h("p", { class: "facts" }, h("code", {}, tree.path), way && h("span", {}, way), h("span", { class: "end" }, [size, free].filter(Boolean).join(", "))),
     tree.missing_on?.length ? h("p", { class: "facts" }, `On ${ofAll(status, tree.hosts)}: ${missingText(tree, "it")}`) : null,
-    exclusion && h("p", { class: "facts" }, `This host has a part, ${exclusion}`),
+    exclusion && h("p", { class: "facts" }, `${status.node.name} has a partial copy, ${exclusion}`),
     transfers(tree),
     sentences.map((line) => h("p", { class: "facts" }, line)),
   );

@@ -27,7 +27,7 @@ export function showMore(hidden, noun, act) {
 }
 
 /** What stands for a part of the state that is still loading, or has failed to; null if it is there. */
-export function placeholder(value, waiting = "Asking the agent") {
+export function placeholder(value, waiting = "Loading") {
   if (value === null) return h("p", { class: "none" }, waiting);
   return value instanceof Error ? h("p", { class: "none" }, value.message) : null;
 }

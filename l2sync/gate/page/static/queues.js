@@ -23,7 +23,7 @@ function row(one) {
   const states = [
     one.waiting && `${count(one.waiting, "message")} ${one.waiting === 1 ? "waits" : "wait"}`,
     one.delayed && `${one.delayed} of them for a retry`,
-    one.held && `${count(one.held, "message")} being worked on`,
+    one.held && `${count(one.held, "message")} in progress`,
     one.dead && `${count(one.dead, "message")} failed`,
   ].filter(Boolean);
   return h(
@@ -31,6 +31,6 @@ function row(one) {
     { key: name },
     h("div", { class: "who" }, mark(tone), h("strong", {}, name), h("span", { class: "state" }, states.join(", ") || "empty")),
     one.waiting > 0 && h("span", { class: "end" }, `oldest: ${since(one.oldest)}`),
-    one.dead > 0 && h("p", { class: "facts" }, h("code", {}, `l2sync queue recv --dead ${name}`), " takes one; ", h("code", {}, `l2sync queue redrive ${name}`), " sends all again"),
+    one.dead > 0 && h("p", { class: "facts" }, h("code", {}, `l2sync queue recv --dead ${name}`), " receives one; ", h("code", {}, `l2sync queue redrive ${name}`), " retries all"),
   );
 }

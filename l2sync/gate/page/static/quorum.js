@@ -9,8 +9,8 @@ export function quorumPart({ quorum }) {
   const here = quorum.members.filter((one) => one.here).length;
   const enough = quorum.master !== null && here >= quorum.needed;
   const text = enough
-    ? `Majority: ${here} of ${count(quorum.members.length, "member")} here`
-    : quorum.problem || `No majority: ${here} of ${count(quorum.members.length, "member")} here, ${quorum.needed} needed`;
+    ? `Majority: ${here} of ${count(quorum.members.length, "member")} online`
+    : quorum.problem || `No majority: ${here} of ${count(quorum.members.length, "member")} online, ${quorum.needed} needed`;
   const members = quorum.members.map((one) => `${one.name}${memberText(quorum, one)}`);
   const locks = (quorum.locks ?? []).filter((one) => !one.resources.every(isOfWorkload)).map(lockRow);
   const row = h(

@@ -7,7 +7,7 @@ import { amount, count, names } from "./words.js";
 export function segmentsPart({ segments: told }) {
   if (!told || told instanceof Error || !told.segments.length) return null;
   const why = told.problems.map((line, place) => h("li", { key: `problem ${place}` }, h("p", { class: "why" }, line)));
-  const summary = told.joined ? "All are joined" : "Not all are joined";
+  const summary = told.joined ? "All segments are connected" : "Not all segments are connected";
   return part("segments", "Segments", summary, h("ul", { class: "rows" }, why, told.segments.map(segmentRow)));
 }
 

@@ -3,6 +3,7 @@
 import { act, load } from "./actions.js";
 import { remove } from "./api.js";
 import { command, commandLine, quote } from "./commands.js";
+import { configurationPart } from "./configuration.js";
 import { h } from "./dom.js";
 import { chosenTree, field, part, placeholder, treeField } from "./parts.js";
 import { isAdmin, state, update } from "./state.js";
@@ -23,7 +24,7 @@ export function loadIgnoreFile() {
 }
 
 export function setupView({ status, settings, ignoreFile }) {
-  return [addTree(), addHost(status), status.trees.length > 0 && ignoreRules(status, ignoreFile), hostSettings(status), clusterSettings(settings)];
+  return [configurationPart(status), addTree(), addHost(status), status.trees.length > 0 && ignoreRules(status, ignoreFile), hostSettings(status), clusterSettings(settings)];
 }
 
 function typed(name) {
@@ -45,7 +46,7 @@ function addTree() {
     "Add a tree",
     "Run as root on each host, first on the one with the files",
     h("div", { class: "fields" }, field("treeName", "Name", { placeholder: "conf" }), field("treePath", "Directory", { placeholder: "/etc/nginx" })),
-    name && path ? command(commandLine("tree add", name, path)) : hint("Enter both to get the command."),
+    name && path ? command(commandLine("tree add", name, path)) : hint("Enter a name and a directory to get the command."),
   );
 }
 
@@ -84,18 +85,18 @@ function hostSettings({ node, trees }) {
   const common = ["cluster.max_rate", ...trees.flatMap(({ name }) => ["keep_versions_days", "exclude", "direction", "max_delete_percent"].map((one) => `tree.${name}.${one}`))];
   return card(
     "configuration",
-    "Configuration of this host",
+    "Change the configuration",
     `Run as root on ${node.name}`,
     h("div", { class: "fields" }, field("configKey", "Key", { placeholder: common[0], list: "keys" }), field("configValue", "Value", { placeholder: "200Mbit" })),
     h("datalist", { id: "keys" }, common.map((one) => h("option", { value: one }))),
-    key && value ? command(commandLine("config set", key, value)) : hint("Enter both to get the command."),
+    key && value ? command(commandLine("config set", key, value)) : hint("Enter a key and a value to get the command."),
     isAdmin() && h("div", { class: "buttons" }, h("button", { act: reload }, "Reload the configuration")),
   );
 }
 
 async function reload() {
   const done = await act("/reload");
-  if (done) notice(done.text || "The configuration is reloaded");
+  if (done) notice(done.text || `${state.status.node.name} has reloaded its configuration`);
 }
 
 function clusterSettings(reply) {
@@ -115,7 +116,7 @@ function settingsEditor(all) {
   );
   return [
     own.length ? h("ul", { class: "rows" }, own.slice(0, MAX_SETTINGS).map(settingRow)) : hint(`None is set. ${MAX_RATE} limits each host's sending rate.`),
-    own.length > MAX_SETTINGS && hint("l2sync setting list shows the others."),
+    own.length > MAX_SETTINGS && hint("To list the others, run l2sync setting list."),
     isAdmin() && form,
   ];
 }

@@ -11,7 +11,7 @@ const LOOKS = [
   { tone: "note", label: "Note" },
 ];
 const OUTAGE_CODES = ["majority", "link", "index", "refused"];
-const CRITICAL_CODES = ["held", "paused", "options"];
+const CRITICAL_CODES = ["held", "paused", "options", "restore"];
 const ADVICE_CODES = ["away", "waiting"];
 const MAX_AWAY_S = 3600; // the default of --max-away
 

@@ -12,7 +12,7 @@ const MAX_NAMED_TREES = 3;
 /** The tone, the headline and the sentence below it. `lost`: why nothing new is heard; null: all is well. */
 export function situation(status, lost) {
   if (lost) return silence(status, lost);
-  if (!status) return { tone: "wait", headline: "Asking the agent", lead: "" };
+  if (!status) return { tone: "wait", headline: "Connecting to the agent", lead: "" };
   const outage = problemText(status, "majority");
   if (outage) return { tone: "bad", headline: outageHeadline(status), lead: problemText(status, "quorum") ?? outage };
   const { attendance } = status;
@@ -21,7 +21,7 @@ export function situation(status, lost) {
   const joining = status.trees.find((tree) => tree.state === "joining");
   if (joining && !halt && !critical) return notJoined(status, joining);
   if (isAlone(status) && (halt || !critical || isLongAway(attendance.alone_since))) return alone(status);
-  if (halt) return { tone: "bad", headline: "Not in sync: this host cannot sync", lead: halt.text };
+  if (halt) return { tone: "bad", headline: `Not in sync: ${status.node.name} cannot sync`, lead: halt.text };
   const stuck = critical ?? status.trees.find(isStuck);
   if (stuck) return { tone: critical ? "bad" : "warn", headline: `Not in sync: ${stuckText(stuck)}`, lead: `${causes(stuck)} ${awayText(status)}`.trim() };
   const paused = status.trees.find((tree) => pausedOn(status, tree).length);
@@ -161,18 +161,18 @@ export function lackSentences(tree) {
 
 function silence(status, lost) {
   if (lost.code === "no_gate") {
-    return { tone: "bad", headline: "The gate doesn't answer", lead: "This page tries again by itself." };
+    return { tone: "bad", headline: "The gate doesn't answer", lead: "This page keeps retrying. If that fails, check l2sync gate on its host." };
   }
   if (lost.status === 401) return { tone: "wait", headline: "This gate asks for a token", lead: "" };
-  if (lost.status === 403) return { tone: "wait", headline: "You may not see this", lead: lost.message };
-  if (lost.status === 429) return { tone: "wait", headline: "The gate lets nobody in for a while", lead: lost.message };
+  if (lost.status === 403) return { tone: "wait", headline: "Access denied", lead: lost.message };
+  if (lost.status === 429) return { tone: "wait", headline: "Too many wrong tokens", lead: lost.message };
   const where = status ? ` on ${status.node.name}` : "";
-  return { tone: "bad", headline: `The agent${where} doesn't answer`, lead: `The gate says: ${lost.message}` };
+  return { tone: "bad", headline: `The agent${where} doesn't answer`, lead: `The gate reports: ${lost.message}` };
 }
 
 function alone(status) {
   const at = status.attendance.alone_since;
-  const lead = at ? `Last heard of another one at ${moment(at)}, ${since(at)} ago.` : "No other host is online.";
+  const lead = at ? `Another host was last seen at ${moment(at)}, ${since(at)} ago.` : "No other host is online.";
   return { tone: lookOf(aloneSeverity(status)).tone, headline: `Alone: ${status.attendance.alone_cause || "no other host is online"}`, lead };
 }
 
@@ -198,7 +198,7 @@ function stuckText(tree) {
   const held = tree.held.find((one) => !one.waiting);
   if (held?.whole) return `${tree.name} is held by ${held.by}`;
   if (held) return `${tree.name} waits for your decision on a mass deletion`;
-  if (mismatched(tree).length) return `${tree.name} has other options on ${names(mismatched(tree))}`;
+  if (mismatched(tree).length) return `${tree.name} has different options on ${names(mismatched(tree))}`;
   if (!isUsable(tree)) return `${tree.name} is ${tree.state}${tree.paused_reason ? `, because ${tree.paused_reason}` : ""}`;
   if (tree.failing_count) {
     const doing = tree.failing.every((one) => one.doing === "read") ? "read" : "update";
@@ -228,5 +228,5 @@ function wholeText({ trees }) {
 }
 
 function setUpText({ node }) {
-  return `${node.name} waits for others with the same cluster name and key.`;
+  return `${node.name} is waiting for hosts with the same cluster name and key. To add one, see Setup.`;
 }

@@ -20,7 +20,12 @@ export const state = {
   why: null,
   matches: null, // of a search by part of a name
   deployments: null,
-  plan: null, // of a restore
+  historyPages: 1,
+  openSeries: [], // the series of deployments that are shown in full
+  planned: null, // the undo or restore that the address names
+  plan: null,
+  comparedStep: null, // the path in the plan whose diff is shown (base64)
+  stepDiff: null,
   restoring: false,
   pages: {}, // the first row that is shown of each paged list
   fields: {}, // what is typed into forms, by name

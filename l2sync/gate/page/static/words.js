@@ -57,6 +57,11 @@ export function dateTime(at) {
   return `${day} ${two(date.getHours())}:${two(date.getMinutes())}:${two(date.getSeconds())}`;
 }
 
+/** Who made a deployment, such as `root@web1`. */
+export function writerOf({ user, author }) {
+  return user ? `${user}@${author}` : author;
+}
+
 /** Names in a sentence: `a`, `a and b`, `a, b and 3 more`. */
 export function names(all, most = 3) {
   if (all.length <= 1) return all.join("");
