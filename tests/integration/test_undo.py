@@ -177,7 +177,7 @@ def test_nothing_comes_back_for_users_who_were_kept_out(site):
     before, closed = site.run("mkdir -p d/e; chmod 700 d; echo $PWD > d/e/secret"), site.state()
     site.run("rm d/e/secret")
     site.run("chmod 755 d")
-    assert "more users would get to it" in site.restore(before, below="d/e", code=1).stderr
+    assert "more users could reach it" in site.restore(before, below="d/e", code=1).stderr
     assert "d/e/secret" not in site.state()
     site.restore(before)
     assert site.state() == closed

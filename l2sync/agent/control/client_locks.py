@@ -120,4 +120,4 @@ class ClientLocks:
         lost = sorted(filter(self._lost.in_grace, names))
         lines += [f"the agent has just restarted, and a command may still run under a lock in {name}" for name in lost]
         lines += self._driver.node.disagreeing()
-        return list(dict.fromkeys(lines)) or ["not every online node has agreed yet"]
+        return list(dict.fromkeys(lines)) or ["not every online host has granted the lock yet: see l2sync status"]

@@ -221,11 +221,11 @@ class Plan:
             elif wanted is None and renamed is not None:
                 yield step, f"it may be the new name of {renamed}, which could not be restored"
             elif wanted is None and in_use and not in_use.isdisjoint((step.path, *ancestors(step.path))):
-                yield step, "a link that could not be restored leads to it"
+                yield step, "a link that could not be restored points to it"
             elif wanted is not None and unmade and not unmade.isdisjoint(ancestors(step.path)):
                 yield step, "a directory above it could not be restored"
             elif wanted and step.action == "replace" and not incomplete.isdisjoint(_targets(wanted)):
-                yield step, "what it led to could not be restored whole"
+                yield step, "its former target could not be restored whole"
 
     def directory(self, path: TreePath, is_final: bool = False) -> Entry | None:
         """The entry of a directory while files are put into it or, if ``is_final``, after the restore."""
@@ -243,14 +243,14 @@ class Plan:
         """Give up the openings at and below a directory."""
         for step in self.pending():
             if step.phase is Phase.OPENINGS and covers(top, step.path):
-                step.error = f"it is not opened to more users, since {reason}: check, and chmod or chown it yourself"
+                step.error = f"its wider permissions are not restored, since {reason}: check, and chmod or chown it"
 
     def keep_closed_around(self, files: Iterable[TreePath]) -> None:
         """Give up the openings above newer files that stay."""
         first = {directory: path for path in sorted(files, reverse=True) for directory in ancestors(path)}
         for step in self.pending():
             if step.phase is Phase.OPENINGS and step.path in first:
-                step.error = f"more users would get to {display_path(first[step.path])}, which was written since"
+                step.error = f"more users could reach {display_path(first[step.path])}, which was written since"
                 step.changed_since = bool(self.past.results)
 
     def _check_directories(self) -> None:
@@ -287,7 +287,7 @@ class Plan:
             after.append(Access.of(now))
         if (level := opened_level(before, after, file)) is not None:
             change = f"{directory_name(levels[level])} was {before[level]} and is {after[level]}"
-            return f"more users would get to it than before: {change}; close that directory as it was, and try again"
+            return f"more users could reach it than before: {change}; give that directory its former permissions first"
         # Of two directories that were made concurrently, the other host's may win, and get the file.
         merged = [OPEN if path in self.past.remade else one for path, one in zip(levels, after, strict=True)]
         if self._absent is not None and (level := opened_level(before, merged, file)) is not None:

@@ -27,6 +27,8 @@ _QUIET_S = 1.0
 def flush(tree: str | None, timeout: float, everybody: bool, socket: Path | None) -> None:
     """Wait until all online nodes have everything that is on this node's disk now.
 
+    It also ends a deployment: `l2sync undo` reverts later changes on this host apart from earlier ones.
+
     Exit status 3: the time is over. The command then names the nodes that lack something.
     \f
     The answer counts the hosts that have the tree, with this one. It names those that are away, or do not have it.

@@ -1,4 +1,4 @@
-"""`l2sync lock`: run a command while paths are locked on all nodes."""
+"""`l2sync lock`: run a command while paths are locked on all hosts."""
 
 from __future__ import annotations
 
@@ -73,10 +73,10 @@ def lock(
     ttl: float,
     socket: Path | None,
 ) -> None:
-    """Run COMMAND on this node while all other nodes are locked out of each PATH.
+    """Run COMMAND on this host while all other hosts are locked out of each PATH.
 
-    A lock of a directory covers everything below it. Changes that other nodes make there wait until the lock ends.
-    Changes made on this node are sent as usual. The lock ends with the last process that COMMAND has started.
+    A lock of a directory covers everything below it. Changes that other hosts make there wait until the lock ends.
+    Changes made on this host are sent as usual. The lock ends with the last process that COMMAND has started.
 
     All that COMMAND changes in the trees of these paths is one deployment, which `l2sync undo` reverts.
 
@@ -89,7 +89,7 @@ def lock(
     For a cron job on several hosts, add --once-per: the first host in each period runs COMMAND, and the others exit
     with 0. A run that fails or is killed is not repeated.
     \f
-    A lock stops the sync, not the users. Users of other nodes can still write to the paths. Their changes are merged
+    A lock stops the sync, not the users. Users of other hosts can still write to the paths. Their changes are merged
     when the lock ends, with a conflict copy if both sides changed a file. Another `l2sync lock` for the same paths
     waits.
 
@@ -98,7 +98,7 @@ def lock(
     group; processes that remain five seconds after one of them has ended COMMAND are killed. If `l2sync lock` itself is
     killed, COMMAND is ended. Whenever `l2sync lock` ends COMMAND, it also ends the processes that have left the group.
 
-    Without `--quorum`, the lock is lost when the agent ends or restarts. Other nodes can get it ten seconds after they
+    Without `--quorum`, the lock is lost when the agent ends or restarts. Other hosts can get it ten seconds after they
     have noticed that. `--on-loss end` sends SIGTERM, and SIGKILL five seconds later.
 
     With `--quorum`, names can be locked besides paths, or instead of them. A later holder has a larger fencing token,
@@ -112,7 +112,7 @@ def lock(
     """
     command = wrapped(ctx)
     if not paths and not names:
-        raise click.UsageError("no path to lock")
+        raise click.UsageError("no path to lock: name a PATH before --")
     if label and not paths:
         raise click.UsageError(
             "-m labels what is changed under the lock of a PATH: name the directory that COMMAND changes"
@@ -175,7 +175,7 @@ def _run(command: Sequence[str], client: Client, on_loss: int | None) -> tuple[i
     group = Group()
 
     def lost() -> None:
-        say("l2sync: the lock is lost, because the agent has ended; other nodes may change the paths now", err=True)
+        say("l2sync: the lock is lost, because the agent has ended; other hosts may change the paths now", err=True)
         if on_loss == _END:
             group.end()
         elif on_loss is not None:

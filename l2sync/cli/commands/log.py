@@ -48,7 +48,7 @@ def log(
 
     PATH is a tree's name, a path in a tree, or TREE:PATH. It need not exist any more.
 
-    Each line has the time, the kind of change, the node, and the path. Files that moved with their directory share one
+    Each line has the time, the kind of change, the host, and the path. Files that moved with their directory share one
     line, except with --json. It shows the last 10,000 changes that match, of about 50,000 that the log holds.
 
     A deployment is one user's piece of work on one host (see `l2sync undo`). On a terminal, each has a heading with its

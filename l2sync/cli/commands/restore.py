@@ -22,7 +22,7 @@ from .versions import shown_path
 @click.argument("what", metavar="PATH|TREE", type=click.Path())
 @click.option("--version", metavar="ID", help="The version to restore, from `l2sync versions` (default: the newest).")
 @click.option("--before", type=Since(), metavar="TIME", help="Undo all changes since 03:00, 2026-12-25, or 10m ago.")
-@click.option("--log-of", metavar="NODE", default="", help="With --before: the host whose log shows that time.")
+@click.option("--log-of", metavar="HOST", default="", help="With --before: the host whose log shows that time.")
 @click.option("--exclude", multiple=True, metavar="PATTERN", help="Leave these paths, such as uploads/ (repeatable).")
 @click.option("-y", "--yes", is_flag=True, help="With --before: don't ask.")
 @click.option("-n", "--dry-run", is_flag=True, help="With --before: only show what would be done.")
@@ -54,19 +54,19 @@ def restore(
     TREE is a tree's name or its root directory. The command restores the files of a mass deletion that is held, or
     else of the last one within ten minutes. Files that were moved, created or edited since stay as they are.
 
-    On a node that was away for long, or has lost its state, restore TREE moves the files that may have been deleted
+    On a host that was away for long, or has lost its state, restore TREE moves the files that may have been deleted
     meanwhile to .l2sync/aside. In a receive-only tree, it undoes local changes.
 
     Exit status 1: some files could not be restored, or there was nothing to restore.
     \f
-    `restore TREE` waits until the files are back, and names those that no online node has. Without a held deletion, it
-    restores the last one of 20 entries or more. If the whole tree is held, it takes the content of the other nodes.
+    `restore TREE` waits until the files are back, and names those that no online host has. Without a held deletion, it
+    restores the last one of 20 entries or more. If the whole tree is held, it takes the content of the other hosts.
 
     If it can't be known who could get to a file, it comes back for its owner only, and the command says why: the
     version was kept by 0.2.0 or earlier, or a closed directory above it was deleted while a host is away.
 
     In a receive-only tree, PATH limits the undo to that path and what is below it. What was written here moves to
-    `.l2sync/aside/`. Another node with the tree must be online.
+    `.l2sync/aside/`. Another host with the tree must be online.
     """
     exclude = tuple(map(printable, exclude))
     if before is not None and version is not None:

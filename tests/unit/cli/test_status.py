@@ -76,9 +76,9 @@ def test_flush_asks_for_the_tree_and_the_time(agent: FakeAgent, l2sync: Run) -> 
     status, out, _ = l2sync("flush", "www", "--timeout", "5")
     assert status == 0
     assert out
-    assert agent.asked == [FlushQuery("www", 5.0)]
+    assert agent.asked == [FlushQuery("www", 5.0, ends_deployment=True)]
     l2sync("flush", "--all")
-    assert agent.asked[1:] == [FlushQuery(None, 60.0, everybody=True)]
+    assert agent.asked[1:] == [FlushQuery(None, 60.0, everybody=True, ends_deployment=True)]
 
 
 def test_flush_names_who_lacks_what(agent: FakeAgent, l2sync: Run) -> None:
