@@ -33,8 +33,12 @@ _UNKNOWN = (
     "authentication is required: send a token (Authorization: Bearer ..., see l2sync token), use a certificate of this "
     "host's CA, or call from this host as root or as a member of the agent's control_group"
 )
-_UNKNOWN_USER = "the gate can't find out which local user has opened this connection, as happens in some containers"
-_USE_TOKEN = "make a token with l2sync token add, and send it (Authorization: Bearer ...)"
+_UNKNOWN_USER = "the gate can't find out which local user has opened this connection"
+# With ProcSubset=pid, the kernel may hide /proc/self/net if systemd itself lacks CAP_NET_ADMIN.
+_UNKNOWN_USER_REMEDY = (
+    "send a token (see l2sync token); or, in a container without CAP_NET_ADMIN, add RestrictAddressFamilies=AF_NETLINK "
+    "under [Service] by systemctl edit l2sync-gate, and restart it"
+)
 _WORKLOAD_ROLES = {Rights.BASIC: Role.NONE, Rights.READ: Role.READ, Rights.OPERATE: Role.OPERATE}
 _ELSEWHERE = "this request comes from a web page of another site; to allow that site, add it to origins under [gate]"
 _NAME = "the gate does not know the name in the Host header: use its IP address, or add it to names under [gate]"
@@ -235,8 +239,8 @@ class Authentication:
         if user is None and is_loopback(host):
             if not self._has_logged_unknown_user:  # once, since anybody could fill the log
                 self._has_logged_unknown_user = True
-                structlog.get_logger().warning("local_user_unknown", reason=_UNKNOWN_USER, remedy=_USE_TOKEN)
-            raise Refused(401, "unauthorized", f"{_UNKNOWN_USER}; {_USE_TOKEN}")
+                structlog.get_logger().warning("local_user_unknown", reason=_UNKNOWN_USER, remedy=_UNKNOWN_USER_REMEDY)
+            raise Refused(401, "unauthorized", f"{_UNKNOWN_USER}; {_UNKNOWN_USER_REMEDY}")
         raise Refused(401, "unauthorized", _UNKNOWN)
 
 

@@ -75,6 +75,7 @@ async def test_a_local_caller_whose_user_is_unknown_is_told_so(monkeypatch: pyte
             replies = [await client.get(f"{url}/read") for _ in range(2)]
     for reply in replies:
         assert reply.status_code == 401 and "which local user" in reply.text and "as root" not in reply.text
+        assert "RestrictAddressFamilies=AF_NETLINK" in reply.text
     assert [log["event"] for log in logs].count("local_user_unknown") == 1
 
 
