@@ -87,6 +87,7 @@ class _Answers:
     def __init__(self) -> None:
         self.node = self.link = self.reader = self.effect_runner = self
         self.stuck = self.link_down = None
+        self.closed = True  # as a worker: it has no index to write marks to
         self.coalesced_timers = CoalescedTimers()
         self.faults = self.kernel_drops = self.refused = self.reopened = 0
         history = SimpleNamespace(versions=lambda path: [], chosen=lambda path, version: [])
