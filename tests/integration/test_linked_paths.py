@@ -60,6 +60,7 @@ def test_each_command_names_the_real_path(site):
     with Gate(site.agents[0]) as gate:
         for route in ("log", "versions/cluster", "why", "deployments"):
             assert real in json.dumps(gate.get(f"/l2sync/v1/{route}?tree=www&path={site.name}/live/index.php"))
+        assert gate.get("/l2sync/v1/log?since=04/Mar/2026:14:05:06%20CET")["changes"], "its sandbox can load dateparser"
     assert f"restored www:{real}" in output(site, "restore", f"www:{site.name}/current/index.php")
     assert (site.top / "current/index.php").read_text() == "good\n"
 
