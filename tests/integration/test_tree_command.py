@@ -192,8 +192,9 @@ def test_one_line_admits_roots_ignore_file_and_one_confirms_its_deletion(cluster
     made.flush()
     first.ask_until(["l2sync approve"], "status")
     assert files(second.tree / "sub") == {}
-    for file in rules:
-        assert "no longer apply" in l2sync(first, "approve", file)
+    for agent in (second, first):
+        for file in rules:
+            assert "no longer apply" in l2sync(agent, "approve", agent.tree / file.relative_to(first.tree))
     made.flush()
     assert (first.status() or {})["trees"][0]["warnings"] == [] and len(files(second.tree / "sub")) == 2
 
