@@ -256,8 +256,8 @@ class TreeSection(msgspec.Struct, frozen=True):
     is not synced, and `l2sync status` shows it, until the mount is as before or `l2sync approve TREE:PATH` confirms the
     change.
 
-    FUSE file systems never belong to a tree. The agent trusts the content of all others, so do not mount users' media
-    inside a tree. Hard links do not cross file systems.
+    A FUSE mount of another user than root never belongs to a tree. The agent trusts the content of all others, so do
+    not mount users' media inside a tree. Hard links do not cross file systems.
     """
     settle_ms: Annotated[int, msgspec.Meta(ge=0, le=2000)] = 50
     """Milliseconds for which a file must be unchanged before it is sent.

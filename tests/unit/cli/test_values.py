@@ -54,7 +54,7 @@ FIELDS_WITHOUT_UNIT = {
     "max_deliveries",
     "number",
 }
-FIELDS_WITHOUT_UNIT |= {"after", "version", "token", "sender", "id", "max_conflicts", "limit", "before"}
+FIELDS_WITHOUT_UNIT |= {"after", "version", "token", "sender", "id", "max_conflicts", "limit", "each", "before"}
 
 
 def parameters(group: click.Command) -> Iterator[click.Parameter]:
