@@ -12,7 +12,7 @@ MAX_TIMESTAMP = 9e9
 MAX_DEPLOYMENTS = 10_000
 Timestamp = Annotated[float, msgspec.Meta(ge=0, le=MAX_TIMESTAMP)]
 """Seconds since 1970."""
-DeploymentKind: TypeAlias = Literal["changes", "lock", "undo", "restore"]
+DeploymentKind: TypeAlias = Literal["changes", "logs", "lock", "undo", "restore"]
 MAX_LABEL = 200
 Action: TypeAlias = Literal["create", "replace", "attributes", "delete"]
 
@@ -37,7 +37,8 @@ class Deployment(msgspec.Struct, frozen=True):
     ``added``, ``changed``, ``deleted`` and ``moved``. ``paths``: the first few. ``directory``: the deepest one that has
     them all. These three cover only the path that was asked for; ``total`` counts all of its changes.
 
-    ``user``: the writer, as far as owners tell. ``undoes``: the id that an undo has reverted. ``unfinished``: a lock
+    ``user``: the writer, as far as owners tell. ``kind``: "logs" if it has only added lines to log files.
+    ``undoes``: the id that an undo has reverted. ``unfinished``: a lock
     that is still held, or a restore that runs or was interrupted.
     """
 

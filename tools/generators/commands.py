@@ -54,7 +54,8 @@ MONITORING = """\
   online, fewer than `min_nodes` are, or no other node has a tree. A mass deletion in its grace period is no warning.
   A quorum that lacks members is one if the next failure would end it.
 - 2 (CRITICAL): this node is alone for longer than `--max-away`, a tree is paused, something is held until a user
-  decides, the interface is down, the cluster refuses this node, the quorum has no majority, or no agent answers.
+  decides, the interface is down, the cluster refuses this node, the quorum has no majority, an index can't be written,
+  a host has other options for a tree, an undo or a restore is half done, or no agent answers.
 
 Programs use `l2sync status --json`. Its `schema` is 1, and changes when a field is removed or changes its meaning. New
 fields may be added at any time. Field names carry the unit: `_s`, `_ms`, `_ns`; `bytes` and `size` are bytes; `since`,

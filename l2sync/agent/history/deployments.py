@@ -86,7 +86,7 @@ class DeploymentLog:
             paths=tuple(paths[:_MAX_PATHS]),
             id=work.identify(self._tree),
             user=self._user(work),
-            kind="changes" if mark.kind == "flush" else mark.kind,
+            kind="logs" if work.is_log else "changes" if mark.kind == "flush" else mark.kind,
             label=mark.label,
             undoes=mark.undoes,
             unfinished=mark.last is None,
@@ -135,10 +135,10 @@ def _begun_since(found: Iterable[Work], start_ms: int) -> Iterator[Work]:
 
 
 def newest(deployments: Iterable[Deployment], limit: int, each: int) -> list[Deployment]:
-    """The last ``limit`` deployments, with at most ``each`` of one writer, newest first."""
-    counts, kept = Counter[tuple[str, str, str]](), list[Deployment]()
+    """The last ``limit`` deployments, with at most ``each`` of one writer, newest first. His logs count apart."""
+    counts, kept = Counter[tuple[object, ...]](), list[Deployment]()
     for deployment in sorted(deployments, key=lambda one: (one.first_ms, one.last_ms), reverse=True):
-        counts[writer := (deployment.tree, deployment.author, deployment.user)] += 1
+        counts[writer := (deployment.tree, deployment.author, deployment.user, deployment.kind == "logs")] += 1
         if counts[writer] <= each:
             kept.append(deployment)
     return kept[:limit]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from l2sync.modtree import Kind, TreePath, covers, original_path, parent
 from l2sync.modtree.codec import KIND_AT
@@ -91,7 +91,8 @@ class _Host:
             (span.others.setdefault(uid, Work(self._name, uid)) if is_other else span.work).add(path, change)
             return
         if (stream := self._streams.get(key := (uid, is_log, 0 if is_log else epoch))) is None:
-            stream = self._streams[key] = _Stream(Work(self._name, uid), Work(self._name, uid), at_ms, at_ms, at_ms)
+            before, burst = Work(self._name, uid, is_log=is_log), Work(self._name, uid, is_log=is_log)
+            stream = self._streams[key] = _Stream(before, burst, at_ms, at_ms, at_ms)
         if not stream.burst.changes:
             stream.burst_ms = at_ms
         stream.last_ms = at_ms
@@ -125,7 +126,7 @@ class _Host:
         for key, stream in list(self._streams.items()):
             is_endless = at_ms - stream.first_ms > _HOUR_MS and at_ms // _HOUR_MS > stream.last_ms // _HOUR_MS
             if is_endless or stream.last_ms < paused_ms:
-                self._end_burst(stream, is_log=key[1])
+                self._end_burst(stream)
             if is_endless or stream.last_ms < ended_ms:
                 self._ended.append(self._streams.pop(key).before)
         for name, span in list(self._spans.items()):
@@ -136,19 +137,19 @@ class _Host:
     def finish(self) -> None:
         """End all deployments, as the log ends."""
         self._claim()
-        for key, stream in self._streams.items():
-            self._end_burst(stream, is_log=key[1])
+        for stream in self._streams.values():
+            self._end_burst(stream)
             self._ended.append(stream.before)
         for name in list(self._spans):
             self._end_span(name)
 
-    def _end_burst(self, stream: _Stream, is_log: bool) -> None:
+    def _end_burst(self, stream: _Stream) -> None:
         before, burst = stream.before, stream.burst
         stream.stands_for |= works_as(burst)
-        if not before.changes or (not is_log and burst.discards_part_of(before)):
+        if not before.changes or (not burst.is_log and burst.discards_part_of(before)):
             if burst.changes:
                 self._ended.append(before)
-                stream.before, stream.burst, stream.first_ms = burst, Work(self._name, burst.uid), stream.burst_ms
+                stream.before, stream.burst, stream.first_ms = burst, replace(burst, changes={}), stream.burst_ms
         else:
             before.take(burst, list(burst.changes))
 

@@ -129,8 +129,8 @@ class Marks:
                 self._untold.send_nowait((tree, mark))
 
     def _store(self, tree: str, mark: Mark) -> None:
-        executor = self._driver.tree_executors[tree]
-        if not executor.worker.closed:
+        executor = self._driver.tree_executors.get(tree)
+        if executor is not None and not executor.worker.closed:
             executor.worker.post(partial(executor.store.index.undo_log.put_mark, mark), lambda _: None)
 
     async def _tell(self, tree: str, mark: Mark) -> None:

@@ -89,11 +89,15 @@ class Change(msgspec.Struct, gc=False):
 
 @dataclass(slots=True)
 class Work:
-    """Changes of one user on one host: a deployment, or a part of one. ``mark``: that of a lock or a restore."""
+    """Changes of one user on one host: a deployment, or a part of one. ``mark``: that of a lock or a restore.
+
+    ``is_log``: they are the lines that were added to his log files.
+    """
 
     host: str
     uid: int
     mark: Mark | None = None
+    is_log: bool = False
     changes: dict[TreePath, Change] = field(default_factory=dict)
 
     def add(self, path: TreePath, change: Change) -> None:

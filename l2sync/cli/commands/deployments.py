@@ -94,7 +94,7 @@ def heading(deployment: Deployment, width: int = 0, undone_by: str = "") -> str:
     when = f"{date_time(deployment.first_ms * 1_000_000)}.{deployment.first_ms % 1000:03}"
     where = f"{deployment.tree}:{name_of(_top(deployment)) or '/'}"
     label = deployment.label if deployment.kind == "restore" or not deployment.label else f'"{deployment.label}"'
-    kind = {"undo": f"undo of {deployment.undoes}", "restore": "restore"}.get(deployment.kind, "")
+    kind = {"undo": f"undo of {deployment.undoes}", "restore": "restore", "logs": "log lines"}.get(deployment.kind, "")
     state = "(unfinished)" if deployment.unfinished else undone_by and f"(undone by {undone_by})"
     notes = " ".join(filter(None, (kind, label, state)))
     return "  ".join(filter(None, (deployment.id, when, _writer(deployment).ljust(width), where, counts, notes)))

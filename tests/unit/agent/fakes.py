@@ -117,6 +117,11 @@ class FakeLink:
         self.other.close()
 
 
+def _idle_tree() -> SimpleNamespace:
+    counter = SimpleNamespace(replica=1, counter=0)
+    return SimpleNamespace(tree=ModTree(), tag=0, write_counter=counter, found={}, local_only=SimpleNamespace(known={}))
+
+
 class FakeNode:
     """Returns the effects that were put into it."""
 
@@ -138,7 +143,8 @@ class FakeNode:
         self.times: list[int] = []
         """When frames and timers were handed over."""
         self.walls: list[int] = []
-        self.trees = defaultdict[str, SimpleNamespace](lambda: SimpleNamespace(tree=ModTree()))
+        self.trees = defaultdict[str, SimpleNamespace](_idle_tree)
+        self.ctx = SimpleNamespace(name="me", sharing=lambda shared: [])
         self.tree_infos: tuple[TreeInfo, ...] = ()
         self.in_sync = True
         self.lacks = ["t: web2 lacks 3 entries"]

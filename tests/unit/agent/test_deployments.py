@@ -217,6 +217,16 @@ def test_ids_stay_while_work_goes_on_and_however_much_of_the_log_is_read(log):
     assert [found.user for found in log.latest(each=1)] == [str(WEB), "root"]
 
 
+def test_roots_logs_do_not_hide_his_releases(log):
+    log.write("page")
+    for _ in range(5):
+        log.write("access.log", pause=120_000)
+    assert [(found.kind, found.paths) for found in log.latest(each=1)][-2:] == [
+        ("changes", (b"page",)),
+        ("logs", (b"access.log",)),
+    ]
+
+
 def test_a_path_limits_the_counts_but_not_the_deployment(log):
     log.write("d/ d/a e")
     (found,) = log.latest(b"d/a")

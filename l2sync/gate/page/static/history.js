@@ -68,7 +68,7 @@ function keyOf({ tree, id }) {
 /** What one user keeps changing in one place, such as uploads or a log, is a series. A named deployment is in none. */
 function seriesOf(deployment) {
   const { tree, author, user, kind, label, directory, first_ms: first } = deployment;
-  return JSON.stringify(kind === "changes" && !label ? [tree, author, user, directory.split("/")[0]] : [keyOf(deployment), author, first]);
+  return JSON.stringify(["changes", "logs"].includes(kind) ? [tree, author, user, kind, directory.split("/")[0]] : [keyOf(deployment), author, first]);
 }
 
 function seriesRow(key, alike) {
