@@ -94,7 +94,8 @@ class RestoreBeforeQuery(msgspec.Struct, frozen=True, tag="restore_before", tag_
 class RestoreStep(msgspec.Struct, frozen=True):
     """What a restore does at one path. ``source``: the node that has the content, if any is needed.
 
-    ``error``: why it can't be done, or has failed. The path then stays as it is. ``detail``: how its rights change.
+    ``error``: why it can't be done, or has failed. The path then stays as it is.
+    ``detail``: how its rights or its target change.
     ``changed_since``: the error is a change after the deployment, which ``force`` overrides.
     """
 

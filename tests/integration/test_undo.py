@@ -349,7 +349,7 @@ def test_a_restore_whose_agent_is_killed_is_finished_by_the_same_line(site):
     site.flush(0)
     assert agent.ask(*shlex.split(text.split("`")[1])[1:], "--yes").returncode == 0
     site.flush(0)
-    assert site.state() == good and "interrupted" not in agent.ask("status").stdout
+    assert site.state() == good and wait(lambda: agent.ask("status", "--check").returncode == 0)
 
 
 def test_an_agent_of_the_last_release_takes_a_restore_and_is_named(place):

@@ -171,6 +171,61 @@ def test_a_path_that_was_changed_since_is_named_and_left_unless_forced(shop):
     assert {path: value for path, value in shop.state().items() if path[0] != "f"} == good
 
 
+def test_no_link_is_left_dangling_unless_forced(shop):
+    shop.run(RELEASES)
+    copy = shop.deploy("cp -r releases/42 releases/43")
+    switch = shop.deploy("ln -sfn releases/43 current")
+    shop.run("rm -r releases/42")
+    state = shop.state()
+    assert shop.undo(copy, code=1).stderr.count("current points to it") == 1
+    assert "releases/42 was deleted since" in shop.undo(switch, code=1).stderr and shop.state() == state
+    assert "(releases/43 -> releases/42)" in shop.undo(switch, "--yes", "--force").stdout
+
+
+def test_a_repository_that_was_used_since_stays_whole(shop):
+    commit = "git add .; git -c user.name=test -c user.email=test@localhost commit -qm release"
+    shop.run(f"git init -q; echo $PWD > page; {commit}")
+    good, name = shop.state()["page"], shop.deploy(f"echo bad > page; {commit}")
+    shop.run("touch .git/index")
+    assert "the whole repository stays" in shop.undo(name, code=1).stderr and shop.state()["page"] == good
+    shop.run("git fsck; git status")
+
+
+def test_a_path_that_this_host_ignores_is_named(shop):
+    name = shop.deploy("touch x.cache y")
+    shop.run("echo '*.cache' > .l2syncignore")
+    assert "x.cache: this host ignores it" in shop.undo(name, host=1, code=1).stderr and "y" not in shop.state()
+
+
+def test_a_busy_path_that_is_left_does_not_outdate_the_preview(shop):
+    name = shop.deploy("touch page debug.log")
+    shop.run("echo 1 >> debug.log")
+    plan = json.loads(shop.undo(name, "--dry-run", "--json", code=1).stdout)["id"]
+    shop.run("echo 2 >> debug.log")
+    shop.agents[0].request(UndoQuery(name, plans=(plan,)))
+    shop.flush(0)
+    assert shop.state().keys() == {".", "debug.log"}
+
+
+def test_a_lock_of_two_trees_is_one_deployment_and_so_is_its_undo(place):
+    with Cluster(2, place, more=MORE) as cluster:
+        for agent in cluster.agents:
+            (agent.place / "etc").mkdir()
+            with agent.config.open("a") as config:
+                config.write(f'[[tree]]\nname = "etc"\npath = "{agent.place}/etc"\n{MORE}')
+        cluster.start()
+        cluster.settle()
+        first, second = cluster.agents
+        files = [first.tree / "page", first.place / "etc/site.conf"]
+        words = "lock", "www", "etc", "--socket", str(first.socket), "--", "touch", *map(str, files)
+        subprocess.run(first.command(*words), check=True)
+        cluster.flush()
+        for exists in (False, True):
+            name = json.loads(second.ask("undo", "--json").stdout.splitlines()[-1])["id"]
+            assert second.ask("undo", name, "--yes").returncode == 0 and second.ask("flush").returncode == 0
+            assert [file.exists() for file in files] == [exists, exists]
+
+
 def test_deployments_are_undone_one_after_the_other(shop):
     states, names = [], []
     for number in range(3):

@@ -66,12 +66,14 @@ class Purpose(NamedTuple):
     """What the history says of a restore. ``command``: the line that repeats it. ``undoes``: a deployment's id.
 
     ``is_automatic``: it finishes an interrupted undo, and no user sees its errors.
+    ``id``: its own, if it has several trees.
     """
 
     command: str
     label: str = ""
     undoes: str = ""
     is_automatic: bool = False
+    id: str = ""
 
 
 class RestoreRuns:
@@ -167,7 +169,7 @@ class RestoreRuns:
         executor, started = self._driver.tree_executors[tree], 0
         kind: Literal["undo", "restore"] = "undo" if purpose.undoes else "restore"
         label, command = purpose.label[:MAX_LABEL], purpose.command[:_MAX_COMMAND]
-        mark = self._marks.new(tree, kind, label=label, command=command, undoes=purpose.undoes)
+        mark = self._marks.new(tree, kind, id=purpose.id, label=label, command=command, undoes=purpose.undoes)
 
         async def begin(replicas: list[int]) -> None:
             nonlocal mark, started
@@ -214,7 +216,7 @@ class RestoreRuns:
         return plan, notes
 
     async def _spare_others(self, tree: str, cluster: ClusterHistory, plan: Plan, selection: Selection) -> list[str]:
-        """Neither delete nor open a directory around the files that an undo or an exclusion leaves as they are."""
+        """Spare the files and links that an undo or an exclusion leaves: their directories, and their targets."""
         executor, entries = self._driver.tree_executors[tree], self._driver.node.trees[tree].tree
         if plan.openings() and not selection.force:
             try:
@@ -226,6 +228,9 @@ class RestoreRuns:
                 files = (entry.path for entry in newer if entry and entry.kind not in (Kind.DIR, Kind.TOMBSTONE))
                 plan.keep_closed_around(files)
         removed = {step.path for step in plan.removals()}
+        if plan.past.results and not selection.force:
+            links = await executor.worker.run(executor.store.index.links) if removed else []
+            plan.keep_links_working(links, lambda path: None if (old := entries.get(path)) is None else old.deleted_at)
         tops = [path for path in removed if parent(path) not in removed]
         living = await executor.worker.run(lambda: [path for top in tops for path in executor.store.index.alive(top)])
         if not (kept := await trio.to_thread.run_sync(plan.keep_occupied, living)):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sqlite3
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
@@ -12,11 +14,12 @@ from msgspec.structs import replace
 from l2sync.agent.history.calls import PastPage
 from l2sync.agent.history.marks import Marks
 from l2sync.agent.history.selection import Selection
-from l2sync.agent.history.work import ID_DIGITS, ID_LENGTH
+from l2sync.agent.history.work import ID_DIGITS, ID_LENGTH, short_id
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.node.convergence.restore_commits import obstacle
 from l2sync.schema.history import RestorePlan, UndoQuery
+from l2sync.store import Paused
 from l2sync.store.index.deployment_marks import Mark
 
 from .path_names import Refusal
@@ -51,15 +54,16 @@ class Undos:
         if len(name) != ID_LENGTH or name.strip(ID_DIGITS):
             what = f"{query.id!r} is not a deployment's id, which has {ID_LENGTH} letters and digits"
             raise Refusal("unknown_deployment", f"{what}: {_LIST}")
-        query, found = replace(query, id=name), await self._find(name, trees)
+        query, found = replace(query, id=name), await self._find(name, trees, query.dry_run)
         purpose = Purpose(_command(name, query.force), undoes=name, is_automatic=is_automatic)
         if len(found) > 1 and not query.dry_run:  # so that a refusal in one tree leaves all as they are
+            purpose = purpose._replace(id=short_id(self._driver.node.ctx.name, time.time_ns()))
             for tree, page in found.items():
                 await self._revert(tree, page, replace(query, dry_run=True), purpose)
         return [await self._revert(tree, page, query, purpose) for tree, page in found.items()]
 
-    async def _find(self, name: str, trees: Sequence[str]) -> dict[str, PastPage]:
-        """The deployment, by tree. Only that of a lock may be in several."""
+    async def _find(self, name: str, trees: Sequence[str], dry_run: bool) -> dict[str, PastPage]:
+        """The deployment, by tree. Only one with a mark, such as a lock, may be in several."""
         found, clusters = dict[str, PastPage](), {tree: self._runs.cluster(tree) for tree in trees}
         for ask_all in (False, True):
             for tree, cluster in clusters.items():
@@ -70,11 +74,11 @@ class Undos:
                     raise Refusal("failed", f"{tree}: {error}") from None
                 if page is not None and page.deployment is not None:
                     found[tree] = page
-                    if page.deployment.kind != "lock":
+                    if page.deployment.kind in ("changes", "logs"):
                         return found
         if found:
             return found
-        self._refuse_empty(name, trees)
+        self._refuse_empty(name, () if dry_run else trees)
         unasked = {host: why for cluster in clusters.values() for host, why in cluster.failures.items()}
         hosts = "".join(f"; {host} could not be asked ({why})" for host, why in sorted(unasked.items()))
         expiry = "an id expires after keep_versions_days, at least 7 days, or earlier if the undo log is full"
@@ -93,13 +97,13 @@ class Undos:
         assert page.deployment is not None
         author, ctx = page.deployment.author, self._driver.node.ctx
         if page.past.host != ctx.name:
-            await self._await_arrival(tree, page)
+            with suppress(Paused, sqlite3.Error):  # the plan meets the same error, and names it
+                await self._await_arrival(tree, page)
         cluster, selection = await self._runs.begin(tree), Selection(force=query.force)
         purpose = purpose._replace(label=page.deployment.label)
         done = await self._runs.restore(tree, cluster, page.past, selection, purpose, query.dry_run, query.plans)
         if page.past.host != author:
-            reason = cluster.failures.get(author, "it doesn't know this id")
-            done = replace(done, warnings=(*done.warnings, as_received(author, reason)))
+            done = replace(done, warnings=(*done.warnings, as_received(author, page.unasked)))
         return replace(done, path=page.deployment.directory, undone=page.deployment)
 
     async def _await_arrival(self, tree: str, page: PastPage) -> None:

@@ -7,6 +7,7 @@ The kernel reports no writer, so a change counts as its owner's. But root often 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import filterfalse
 
 from l2sync.modtree import Kind, TreePath, ancestors, covers, link_targets, parent
 from l2sync.store.index.undo_log import After, existed
@@ -17,6 +18,8 @@ _MAX_SCAN_DELAY_S = 5
 """A file whose modification time precedes a deployment by more than this was copied with its time."""
 _WRITABLE = 0o022
 """These bits also show the mask of an ACL."""
+_UPLOAD_DIRECTORIES = frozenset((b"upload", b"uploads", b"media", b"attachments", b"files", b"storage"))
+"""The names under which web applications keep their visitors' files."""
 
 
 def needs_root(change: Change, directory: Head | None) -> bool:
@@ -42,8 +45,20 @@ def _is_addition(change: Change) -> bool:
     return change.head.kind != Kind.LINK and not existed(change.before)
 
 
+def _without_uploads(work: Work, paths: Iterable[TreePath], start_ms: int) -> list[TreePath]:
+    """The paths that are not in a directory for uploads, or were copied there."""
+
+    def is_upload(path: TreePath) -> bool:
+        return not _UPLOAD_DIRECTORIES.isdisjoint(path.split(b"/")[:-1]) and not is_copy(work.changes[path], start_ms)
+
+    return sorted(filterfalse(is_upload, paths))
+
+
 def claim_subtrees(root: Work, other: Work) -> None:
-    """Take the deletions in a directory that root has deleted, and a new directory to which he has pointed a link."""
+    """Take the deletions in a directory that root has deleted, and a new directory to which he has pointed a link.
+
+    A directory stays with a link that the other work has pointed to it.
+    """
     linked, deleted = set[bytes](), set[bytes]()
     for path, change in root.changes.items():
         if change.target:
@@ -51,6 +66,9 @@ def claim_subtrees(root: Work, other: Work) -> None:
             linked.update(top for top, new in made if new is not None and not existed(new.before))
         elif change.after != After.ALIVE and (was := head_of(change.before)) is not None and was.kind == Kind.DIR:
             deleted.add(path)
+
+    for path, change in other.changes.items() if linked else ():
+        linked.difference_update(link_targets(path, change.target) if change.target else ())
 
     def is_roots(path: TreePath) -> bool:
         tops = linked if other.changes[path].after == After.ALIVE else deleted
@@ -63,9 +81,9 @@ def claim_subtrees(root: Work, other: Work) -> None:
 def claim_all_but_uploads(root: Work, other: Work, paths: Iterable[TreePath], start_ms: int) -> None:
     """Take these changes of a user in whose name root works, except for uploads.
 
-    An upload is a new file or directory, just written, in a directory in which the deployment changes nothing else.
+    An upload was just written: in a directory for uploads, or as a new file where the deployment changes nothing else.
     """
-    paths = sorted(paths)
+    paths = _without_uploads(other, paths, start_ms)
     changes = [(path, other.changes[path]) for path in paths]
     root.take(other, [path for path, change in changes if not _is_addition(change) or is_copy(change, start_ms)])
     touched = set(map(parent, root.changes)) | {path for path, change in root.changes.items() if _is_addition(change)}
@@ -88,15 +106,16 @@ def claim_under_lock(command: Work, others: list[Work]) -> None:
         work.uid: [path for path in work.changes if any(covers(top, path) for top in mark.paths)] for work in others
     }
     copiers = {work.uid for work in others if any(is_copy(work.changes[path], start_ms) for path in locked[work.uid])}
-    if not command.changes and not copiers:  # it has run as another user, who then counts as the writer
+    if not command.changes and not copiers:  # it has run as another user, or has only overwritten his files
+        own = {work.uid: _without_uploads(work, locked[work.uid], start_ms) for work in others}
 
         def weight(work: Work) -> tuple[bool, int]:
-            is_owner = work.uid in mark.owners and bool(locked[work.uid])
-            return is_owner, sum(not _is_addition(work.changes[path]) for path in locked[work.uid])
+            is_owner = work.uid in mark.owners and bool(own[work.uid])
+            return is_owner, sum(not _is_addition(work.changes[path]) for path in own[work.uid])
 
         if others and any(weight(writer := max(others, key=weight))):
-            command.uid = writer.uid
-            command.take(writer, list(writer.changes))
+            command.take(writer, own[writer.uid])
+            claim_subtrees(command, writer)
         return
     for work in others:
         claim_subtrees(command, work)

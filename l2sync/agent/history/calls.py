@@ -31,11 +31,15 @@ class PastCall(TreeCall, frozen=True, tag="past"):
 
 
 class PastPage(msgspec.Struct, frozen=True):
-    """``rest``: where the next page starts; None after the last. ``deployment``: the one of an `UndoCall`."""
+    """``rest``: where the next page starts; None after the last. ``deployment``: the one of an `UndoCall`.
+
+    ``unasked``: why it is not from its author's log. Only the caller sets that.
+    """
 
     past: Past
     rest: bytes | None = None
     deployment: Deployment | None = None
+    unasked: str = ""
 
 
 class UndoCall(TreeCall, frozen=True, tag="undo"):

@@ -178,7 +178,8 @@ class ClusterHistory:
         if here is None or here.deployment is None:
             return None
         here.past.host, author = self.own_name, here.deployment.author
-        return await self.authored(wanted, is_marked, [author]) or here
+        page = await self.authored(wanted, is_marked, [author])
+        return page or replace(here, unasked=self._failures.get(author, "it doesn't know this id"))
 
     async def authored(self, wanted: str, is_marked: bool, hosts: Container[str] | None = None) -> PastPage | None:
         """A deployment of one of these peers (None: of any), from its own log."""

@@ -148,6 +148,7 @@ class _Host:
         stream.stands_for |= works_as(burst)
         if not before.changes or (not burst.is_log and burst.discards_part_of(before)):
             if burst.changes:
+                claim_subtrees(burst, before)  # a release is often copied a while before its link is switched
                 self._ended.append(before)
                 stream.before, stream.burst, stream.first_ms = burst, replace(burst, changes={}), stream.burst_ms
         else:

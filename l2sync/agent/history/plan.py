@@ -6,7 +6,7 @@ around a path that stays as it is now.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import IntEnum, auto
 from functools import cache
@@ -23,6 +23,7 @@ from l2sync.modtree import (
     covers,
     directories_above,
     link_targets,
+    name,
     only_time,
     parent,
 )
@@ -38,6 +39,7 @@ from .past import Past, entry_of
 from .selection import Selection
 
 _DIR = Kind.DIR
+_IGNORED = "this host ignores it: undo it on a host that doesn't"
 NOT_ARRIVED = "this host has not received that change: undo it on the host that made it"
 
 
@@ -144,6 +146,8 @@ class Plan:
             needed = directories_above(filter(self._then.get, results)) if selection.force else set()
         else:
             needed = {top, *ancestors(top)} if self._then.get(top) is not None else set()
+        for path in results.keys() - self.past.images.keys():
+            yield Step(path, None, None, "replace", Phase.FILES, error=_IGNORED)
         for path, image in self.past.images.items():
             old = self._now.get(path)
             if not (path in results if results else covers(top, path)):
@@ -174,6 +178,36 @@ class Plan:
             if not is_same:
                 who = f" on {step.old.host}" if step.old is not None else ""
                 step.error, step.changed_since = f"it was {what}{who} after that deployment", True
+        self._leave_repositories()
+
+    def _leave_repositories(self) -> None:
+        """Leave all of a git repository if any of it was changed since, as by `git status`: it needs the objects."""
+        changed = (path for path, step in self.steps.items() if step.changed_since)
+        if tops := {top for path in changed for top in ancestors(path) if name(top) == b".git"}:
+            for path in [path for path in self.steps if not tops.isdisjoint((path, *ancestors(path)))]:
+                if self.steps[path].changed_since:
+                    self.steps[path].error += "; the whole repository stays, so that git can still read it"
+                else:
+                    del self.steps[path]
+
+    def keep_links_working(self, links: Iterable[Entry], deleted_at: Callable[[TreePath], int | None]) -> None:
+        """Neither delete the target of a link that stays, nor point a link to what was deleted after the deployment.
+
+        ``links``: all that the tree has. ``deleted_at``: when a path was deleted (s since 1970); None if it wasn't.
+        """
+        errors, removed = dict[TreePath, str](), {step.path for step in self.pending() if step.wanted is None}
+        staying = (link for link in links if link.path not in self.steps)
+        if in_use := {target: link.path for link in staying for target in _targets(link) if target in removed}:
+            for path in removed:
+                if top := next((top for top in (path, *ancestors(path)) if top in in_use), None):
+                    errors[path] = f"{display_path(in_use[top])} points to it: undo the change of that link first"
+        for step in self.pending():
+            for target in (TreePath(target) for target in _targets(step.wanted) if target not in self.steps):
+                if (deleted_at(target) or 0) >= self.past.at_ms // 1000:
+                    errors[step.path] = f"its former target {display_path(target)} was deleted since: undo that first"
+        for path in errors:
+            self.steps[path].changed_since = True
+        self.fail(errors)
 
     def keep_occupied(self, living: Iterable[TreePath]) -> list[TreePath]:
         """Keep the directories in which any of these paths has no step. Returns those that were to be deleted."""

@@ -31,6 +31,8 @@ def _shown(step: Step) -> RestoreStep:
 
 
 def _differences(old: Entry, new: Entry) -> Iterator[str]:
+    if old.kind is new.kind is Kind.LINK and old.target != new.target:
+        yield f"{display_path(old.target)} -> {display_path(new.target)}"
     if old.kind is new.kind and old.mode != new.mode:
         yield f"mode {old.mode:o} -> {new.mode:o}"
     if (old.uid, old.gid) != (new.uid, new.gid):
@@ -44,7 +46,7 @@ def plan_id(plan: Plan) -> str:
     digest = blake3()
     for path, step in sorted(plan.steps.items()):
         if not step.is_minor:
-            old = step.old.data if step.old is not None and not step.old.deleted else None
+            old = step.old.data if step.old is not None and not (step.old.deleted or step.error) else None
             digest.update(repr((path, step.action, old, step.wanted and step.wanted.dot, bool(step.error))).encode())
     return digest.hexdigest(8)
 

@@ -41,7 +41,8 @@ def list_deployments(query: DeploymentsQuery, last: int | None, as_json: bool, s
     for line in reply.text.splitlines():
         say(f"l2sync: {line}", err=True)
     if not as_json and last != 0:
-        say("to revert one: l2sync undo ID" if found else "no deployments are known", err=True)
+        more = "; to list more: l2sync log --deployments" if query.each < MAX_DEPLOYMENTS else ""
+        say(f"to revert one: l2sync undo ID{more}" if found else "no deployments are known", err=True)
 
 
 def _undone(found: Sequence[Deployment]) -> dict[tuple[str, str], str]:

@@ -83,8 +83,10 @@ def _steps(plan: RestorePlan, limit: int | None) -> Iterator[str]:
 
 
 def _problems(plan: RestorePlan) -> Iterator[str]:
+    errors = {step.path: step.error for step in plan.steps if step.error}
     for step in plan.steps:
-        if step.error:
+        is_implied = step.action == "delete" and errors.get(step.path.rpartition(b"/")[0]) == step.error
+        if step.error and not (is_implied and step.changed_since):  # its directory's line says the same
             yield f"{'leaving' if step.changed_since else 'cannot restore'} {_name(plan, step)}: {step.error}"
     if any(step.changed_since for step in plan.steps):
         yield "--force also reverts the paths that were changed since"

@@ -251,6 +251,11 @@ class Index(Database):
         found = self._db.execute("SELECT path FROM entry WHERE instr(path, ?) AND kind<>0", (part,))
         return [TreePath(path) for (path,) in found]
 
+    def links(self) -> list[Entry]:
+        """All symbolic links, in their portable form. It reads all rows."""
+        found = self._db.execute("SELECT packed FROM entry WHERE kind=?", (int(Kind.LINK),))
+        return [unpack_entry(expand(packed), sound=True)[0] for (packed,) in found]
+
     def private(self) -> Iterator[Entry]:
         """At least all files without rights for group and others that have several dots. It reads all rows."""
         is_private = f"substr(packed, {RIGHTS_AT.start + 2}, 1) IN (x'00', x'40', x'80', x'c0')"

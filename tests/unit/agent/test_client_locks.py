@@ -39,7 +39,7 @@ async def test_a_lock_is_asked_for_by_path_in_the_tree_and_given_back(tmp_path: 
         (lock,) = d.of(api.LockRequest)
         (unlock,) = d.of(api.UnlockRequest)
         assert lock.paths == (b"a/b", b"") and unlock.lock == lock.request
-        assert d.watch.caught_up == 1 and d.of(api.CancelRequest) == []
+        assert d.watch.caught_up == 2 and d.of(api.CancelRequest) == []
 
 
 async def test_a_path_by_way_of_a_symbolic_link_is_found(tmp_path: Path):

@@ -170,7 +170,29 @@ def test_a_command_that_runs_as_the_owner_has_its_new_files_too(log):
     log.write("uploads/order", WEB)
     log.end(lock)
     found = [(deployment.kind, deployment.user, deployment.paths) for deployment in log.latest(since=log.began + 1)]
-    assert found == [("lock", str(CI), (b"app/new/a",)), ("changes", str(WEB), (b"uploads/order",))]
+    assert found == [("lock", "root", (b"app/new/a",)), ("changes", str(WEB), (b"uploads/order",))]
+
+
+@pytest.mark.parametrize("command", ["site/a", ""])
+def test_a_lock_without_a_change_of_roots_has_no_uploads_either(log, command):
+    lock = log.mark("lock", paths=(b"site",), owners=(WEB,))
+    log.write(f"{command} site/uploads/order uploads/elsewhere", WEB)
+    log.end(lock)
+    assert log.groups() == [*command.split(), "site/uploads/order uploads/elsewhere"]
+    assert [found.kind for found in log.latest()].count("lock") == bool(command)
+
+
+def test_an_overwritten_upload_is_no_part_of_what_root_does_in_that_users_name(log):
+    log.write("releases/2/ releases/2/a uploads/avatar uploads/order", WEB)
+    assert log.groups() == ["releases/2 releases/2/a", "uploads/avatar uploads/order"]
+
+
+def test_a_release_goes_with_its_link_and_not_with_the_one_before(log):
+    for number in (2, 3):
+        log.write(f"releases/{number}/ releases/{number}/a", pause=6000)
+        log.write(f"current>releases/{number}", pause=4000)
+    log.write("current>releases/3", pause=4000)
+    assert log.groups() == ["current", "current releases/2 releases/2/a", "current releases/3 releases/3/a"]
 
 
 def test_two_locks_at_once_keep_their_paths(log):
