@@ -251,8 +251,8 @@ def test_sigterm_to_the_process_group_ends_the_search_with_its_summary(runner):
 
 
 def test_all_stored_and_generated_operations_are_known():
-    scenarios = [*map(Scenario.load, CASES), *map(make, range(500)), *map(make_partial, range(20)), make_undo(0)]
-    scenarios += map(make_ignoring, range(20))
+    scenarios = [*map(Scenario.load, CASES), *map(make, range(500)), *map(make_partial, range(20))]
+    scenarios += (*map(make_ignoring, range(20)), *map(make_undo, range(10)))
     assert {op.do for one in scenarios for op in (*one.initial, *one.operations)} == OPERATIONS
 
 
