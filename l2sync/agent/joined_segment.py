@@ -1,4 +1,4 @@
-"""Joins a running node's segment to others, if the configuration names it: with the gate's help (decision 111)."""
+"""Joins a running node's segment to others, if the configuration names it: with the gate's help (decision 110)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """POSIX permissions of an inode, and whether one set of them lets in a user whom another kept out. Pure.
 
-The comparison holds for every user with every set of groups, so it needs no name service (decision 71).
+The comparison holds for every user with every set of groups, so it needs no name service (decision 61).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Version vectors (Parker et al. 1983): the number of writes by each replica that a version includes (decision 2)."""
+"""Version vectors (Parker et al. 1983): the number of writes by each replica that a version includes (decision 37)."""
 
 from __future__ import annotations
 

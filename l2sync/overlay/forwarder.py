@@ -7,7 +7,7 @@ bridge of one segment:
 - Each crossing has a number, and each bridge takes each number once. Numbers that are too old to be remembered count as
   taken. So the memory is bounded, however fast frames come.
 - The lock's token is part of the number. Earlier tokens count for nothing beside a later one that is heard, or that the
-  coordinator has named. So a bridge may go on while the coordinator is away (decision 114).
+  coordinator has named. So a bridge may go on while the coordinator is away (decision 115).
 
 A bridge believes another one in what concerns that one's own segment, and segments that it does not hear itself. Which
 segment a link leads to, the driver says.

@@ -208,7 +208,7 @@ class Batches:
         self._guard.before_commit(beneath)
         if (batch := self._of(key, beneath)) is None:
             batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve, self.threads)
-        # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
+        # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 82).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(admitted, batch.journaled))
         note_openings(self._index, [target for target in targets.exceptions if target.entry.path not in refused])
         interrupted = self.interrupted.journals

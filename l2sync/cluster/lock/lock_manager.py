@@ -1,4 +1,4 @@
-"""Locks on paths: requested, acked, granted and released (decisions 3 and 15; the model is docs/model/locks.pml)."""
+"""Locks on paths: requested, acked, granted and released (decision 15; the model is docs/model/locks.pml)."""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ class AntiEntropy(Component):
     """Compares this node's trees with those of its peers.
 
     A comparison goes on beside batches. If it ended at each batch, an entry that a node refuses each time would keep
-    the comparison from all that lies deeper (decision 84).
+    the comparison from all that lies deeper (decision 143).
     """
 
     def __init__(

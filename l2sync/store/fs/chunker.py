@@ -77,7 +77,7 @@ class Unsettled(Exception):
 class May(Enum):
     """What may happen to a file while it is read.
 
-    Its owner and mode must stay, and it must not get shorter (decision 76).
+    Its owner and mode must stay, and it must not get shorter (decision 123).
     """
 
     NOTHING = auto()

@@ -119,7 +119,7 @@ class Xattrs:
         """Add the carried attributes of ``before`` to an observation of the same path.
 
         Not all stay if the content or the owner has changed. A capability is only valid for the content that it was
-        given to, as in the kernel. An access list stays as long as the owner does (decision 71). Samba's always stays
+        given to, as in the kernel. An access list stays as long as the owner does (decision 61). Samba's always stays
         if the agent could not have set it, since the file may never have had it here.
         """
         unset = self.read_only.difference(dict(seen.xattrs)) if before.xattrs else ()

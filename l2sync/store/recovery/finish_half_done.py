@@ -1,5 +1,5 @@
 """Finishes the half-done steps of an interrupted commit, because a scan would take them for a user's changes (decision
-27).
+82).
 
 Three steps of a commit can be left half done. Attributes are set one after the other. A directory is made before its
 content, and gets its time afterwards. A file that moves has both names for a moment. Whatever isn't surely half done is

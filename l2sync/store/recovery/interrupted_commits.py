@@ -29,7 +29,7 @@ class InterruptedCommits:
         self._adopted: list[Entry] = []
 
     def recover(self, swapper: Swapper) -> set[str]:
-        """Finish or adopt what a crash interrupted, as soon as the tree can be used (decision 27).
+        """Finish or adopt what a crash interrupted, as soon as the tree can be used (decision 82).
 
         Returns the labels of the batches whose staged files must be left alone.
         """

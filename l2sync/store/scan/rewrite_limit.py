@@ -1,4 +1,4 @@
-"""Limits how often a file is reported that is written all the time (decisions 76 and 123).
+"""Limits how often a file is reported that is written all the time (decision 123).
 
 Each report costs every node a hash of the whole file, and may cost a receiver a copy of it. So a large file is reported
 at a bounded rate, and not faster than receivers commit it, until it rests or a user asks.

@@ -34,7 +34,7 @@ class ScanOptions:
     interlude: Callable[[], None] | None = None
     """For these four, see `ScanRequest`."""
     restless: Container[TreePath] = ()
-    """Files that have changed during every scan for long. They are read as they are (decision 76)."""
+    """Files that have changed during every scan for long. They are read as they are (decision 123)."""
     overdue: Container[TreePath] = ()
     """Opened directories that are reported now, although something in them could not be scanned for long."""
     blocked: Mapping[TreePath, VersionVector] = field(default_factory=dict)
