@@ -312,6 +312,8 @@ def test_bad_arguments_change_nothing(site):
         ([where + "x", "--before", now], 1, "no synced path"),
         (["/nowhere", "--before", now], 64, "none of the trees"),
         ([where, "--before", now, "--version", "1"], 64, "one of them"),
+        ([where, "--before", now, "--log-of", "nope"], 1, "nope: no host with that name"),
+        (["5kq0c7ne"], 64, "l2sync undo 5kq0c7ne"),
         ([where, "--dry-run"], 64, "need --before"),
     ]:
         done = site.agents[0].ask("restore", *words, "--yes")

@@ -89,6 +89,8 @@ class ClusterHistory:
         call, reasons, found = PastCall(*self._tree, path, at_ms), list[str](), list[Past]()
         for host in hosts or self._hosts:
             try:
+                if host not in self._hosts:
+                    raise CallFailed(self._failures.get(host, "no host with that name has this tree"))
                 past = await (self._local.past(call) if host == self.own_name else self._past_on(host, call))
             except CallFailed as error:
                 reasons.append(f"{host}: {error}")

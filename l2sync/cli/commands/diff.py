@@ -12,7 +12,7 @@ import msgspec
 from l2sync.base.error_text import reason_of
 from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.output import say, say_json
+from l2sync.cli.base.output import on_terminal, say, say_json
 from l2sync.cli.base.parameters import Duration
 from l2sync.client.errors import RequestFailed
 from l2sync.schema.diff import DiffReport
@@ -69,6 +69,8 @@ def diff(path: str | None, host: str | None, as_json: bool, timeout: float, sock
             raise Failure(reason_of(error), _TROUBLE) from None
     for note in _notes(report):
         say(f"l2sync: {note}", err=True)
+    if report.result == "same" and on_terminal() and not as_json:
+        say("l2sync: ignored and excluded paths were not compared; l2sync why PATH explains one", err=True)
     raise click.exceptions.Exit(_RESULTS.get(report.result, _TROUBLE))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 import click
@@ -11,11 +12,14 @@ from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code
 from l2sync.cli.base.output import name_of, on_terminal, printable, say
 from l2sync.cli.base.parameters import Since
+from l2sync.client.errors import RequestFailed
 from l2sync.schema.history import MAX_TIMESTAMP, RestoreBeforeQuery
 from l2sync.schema.requests import Restored, RestoreQuery
 
 from .restore_plans import preview_and_apply
 from .versions import shown_path
+
+_ID = re.compile(r"(?=.*\d)[0-9a-z]{8}")
 
 
 @click.command()
@@ -81,7 +85,12 @@ def restore(
         raise click.UsageError("--dry-run, --json and --log-of need --before TIME: see l2sync log --deployments")
     was_directory = os.path.isdir(what)
     with agent(socket) as client:
-        reply = client.request(RestoreQuery(named(what), version, exclude))
+        try:
+            reply = client.request(RestoreQuery(named(what), version, exclude))
+        except RequestFailed:
+            if _ID.fullmatch(what):
+                say(f"l2sync: if {what} is a deployment's ID, run l2sync undo {what}", err=True)
+            raise
         if reply.text:
             say(reply.text)
             return
