@@ -1,4 +1,4 @@
-"""The judges: one for each promise that a scenario can break. docs/testing.md lists them."""
+"""The judges: one for each promise that a scenario can break. Each one's docstring states its promise."""
 
 from __future__ import annotations
 
@@ -1071,7 +1071,7 @@ class Wire(Judge):
     """No frame shows a file's bytes. While no host is in trouble, a file is sent once, however many hosts receive it.
 
     Parity and repairs add to that where frames are lost or reordered. Content that was pushed is sent once more to each
-    receiver that has lost its list (docs/protocol.md), and up to 1 MiB to one that was catching up (docs/limits.md).
+    receiver that has lost its list (docs/protocol.md), and up to 1 MiB to one that was catching up.
     """
 
     name = "wire"

@@ -1,4 +1,4 @@
-"""Programs that have the keys for clients, as docs/compat/dimint.md shows them."""
+"""Programs that have the keys for clients, as docs/compat/dimint.md describes them."""
 
 from __future__ import annotations
 
