@@ -13,7 +13,7 @@ from l2sync.store.commit.job import Job
 from l2sync.store.fs import file_guard, file_handle, holdings, openat
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.history import restore
+from l2sync.store.history import kept_states
 from l2sync.store.scan import listing
 from l2sync.store.staging import swap
 from l2sync.store.staging.checked_directories import CheckedDirectories
@@ -104,12 +104,12 @@ def replaced_unseen() -> None:
 
 def ancestors_forgotten() -> None:
     """A version is restored into whatever directories stand above its path."""
-    _set(restore, "opened_level", lambda before, now, file: None)
+    _set(kept_states, "opened_level", lambda before, now, file: None)
 
 
 def unrecorded_believed() -> None:
     """A version without a record of its directories is restored with all its permissions."""
-    _set(restore, "_for_owner", lambda entry: entry)
+    _set(kept_states, "_for_owner", lambda entry: entry)
 
 
 def _set(where: Any, what: str, new: Callable[..., object]) -> None:
