@@ -233,6 +233,7 @@ class Commands:
                     await _act(host, Operation("write", path=op.path, n=op.n))
                 await trio.sleep(op.ms / 1000)
                 grant.released, times.given_up = True, world.now
+                times.open_paths = frozenset(host.open_paths())
                 host.note(f"releases the lock of {op.path}")
                 await client.ask(requests.UnlockQuery())
                 times.released = world.now

@@ -32,6 +32,8 @@ class Locked:
     granted: int = 0
     given_up: int = 0
     released: int = 0
+    open_paths: frozenset[str] = frozenset()
+    """Files that were open for writing at its end. They are not the command's: the lock outlasts its processes."""
 
 
 class Undone(Judge):
@@ -118,7 +120,7 @@ class Undone(Judge):
         """The undo of what was done under a lock has ended."""
         own = [act for act in self.record.acts if act.host == lock.host.number and act.time >= lock.asked - _STEADY]
         within = [act for act in own if lock.granted <= act.time <= lock.given_up]
-        doubtful = {act.path for act in own if act.time <= lock.released and act not in within}
+        doubtful = {act.path for act in own if act.time <= lock.released and act not in within} | lock.open_paths
         for path in self._paths(plan, began):
             acts, now = [act for act in within if act.path == path], self._agreed(path, began)
             below = [act for act in within if path in ancestors(act.path)]
