@@ -144,7 +144,7 @@ class PartialWorld(World):
 
     def attend(self, host: Host, path: str, reason: str) -> None:
         """Do what the status asks for at a path that fails."""
-        if "files that are not synced" in reason:
+        if "that are not synced" in reason:
             for below in filter(host.excludes, list(self.record.disks[host.number].view)):
                 if path in ancestors(below):
                     self.excuse_difference(Exemption.IN_THE_WAY)
