@@ -146,13 +146,13 @@ class ClusterHistory:
 
     async def deployments(self, path: TreePath, since: float, limit: int, each: int) -> list[Deployment]:
         """The last deployments of each host, as it knows them, or else as this one does. Raises CallFailed."""
-        call, told = DeploymentsCall(*self._tree, path, since * 1000, limit, each), dict[str, list[Deployment]]()
+        call, replies = DeploymentsCall(*self._tree, path, since * 1000, limit, each), dict[str, list[Deployment]]()
 
         async def ask(host: str) -> None:
             try:
                 page = await self._calls.call(host, call, DeploymentsPage, _LISTING_TIMEOUT_S)
                 ahead_ms = page.now_ms - time.time_ns() // 1_000_000
-                told[host] = [self._checked(deployment, host, ahead_ms) for deployment in page.deployments]
+                replies[host] = [self._checked(deployment, host, ahead_ms) for deployment in page.deployments]
             except CallFailed as error:
                 self._failures[host] = str(error)
 
@@ -161,8 +161,8 @@ class ClusterHistory:
                 nursery.start_soon(ask, host)
             logged = await outcome.acapture(self._local.deployments, call)
         here = {deployment.id: deployment for deployment in logged.unwrap()}
-        found = [deployment for deployment in here.values() if deployment.author not in told]
-        for deployment in chain.from_iterable(told.values()):
+        found = [deployment for deployment in here.values() if deployment.author not in replies]
+        for deployment in chain.from_iterable(replies.values()):
             same = here.get(deployment.id, deployment)  # `restore --before` goes by this host's times
             found.append(replace(deployment, first_ms=same.first_ms, last_ms=same.last_ms))
         return found

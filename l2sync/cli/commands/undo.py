@@ -25,8 +25,9 @@ _LATEST = DeploymentsQuery(limit=20, each=8)
 def undo(name: str | None, force: bool, yes: bool, dry_run: bool, as_json: bool, socket: Path | None) -> None:
     """Revert one deployment on all hosts: its paths, and nothing else. Without ID, list the latest deployments.
 
-    A deployment is one user's piece of work on one host. Uploads and logs that others write meanwhile are no part of
-    it. It ends with `l2sync flush`, or with a pause. All that a command does under `l2sync lock` is exactly one.
+    A deployment is one user's piece of work on one host. It ends with `l2sync flush`, or with a pause. What a command
+    does under `l2sync lock` is one. Writers are told by the owners of files, so others' uploads and logs are no part of
+    it, unless it was made under their owner's name: check the preview then.
 
     The command shows what it would do, and asks. A path that was changed since is named and left, unless --force is
     given. An undo is a deployment itself, and can be undone. To return a whole directory to a time, see `l2sync
@@ -34,7 +35,8 @@ def undo(name: str | None, force: bool, yes: bool, dry_run: bool, as_json: bool,
 
     Exit status 1: the ID is unknown or has expired, or some paths were left or could not be restored.
     \f
-    IDs are the same on all hosts. `l2sync log --deployments` lists more of them, also for one path. An ID lasts for
+    IDs are the same on all hosts, but may differ while the host that made a deployment is away or runs 0.3.0.
+    `l2sync log --deployments` lists more of them, also for one path. An ID lasts for
     `keep_versions_days`, and at least seven days, but the files' versions only as long as any host keeps them.
 
     Files arrive before links are switched, and deletions come last. If the agent is killed meanwhile, it finishes the
