@@ -110,6 +110,7 @@ class IgnoredPaths:
         If ``host``, which is this one, has put a file in place of a directory whose ignored content peers have, an
         entry is added by which the file gives way. They would else wait for that content's deletion for ever.
         """
+        entries = entries.without(self._outdated_tombstones(entries))
         self._drop_placeholders(entries.paths)
         entries += self._in_the_way(entries)
         if not (candidates := self.rules.candidates(entries.paths)):
@@ -125,6 +126,18 @@ class IgnoredPaths:
     def ignores(self, theirs: Entry) -> bool:
         """Whether a peer's entry is not to be merged with the tree."""
         return self.rules.covers(theirs.path, theirs.kind) and not self._meets_own(theirs)
+
+    def _outdated_tombstones(self, entries: PackedEntries) -> set[TreePath]:
+        """The paths of the tombstones that a placeholder supersedes.
+
+        A rule for directories lets them pass, so hosts that have it would keep taking each other's placeholders away.
+        """
+        if not (placeholders := self.placeholders):
+            return set()
+        deleted = placeholders & ({*entries.paths} - {*entries.alive().paths})
+        tombstones = entries.select([path in deleted for path in entries.paths])
+        pairs = ((self.compared.get(entry.path), entry) for entry in tombstones)
+        return {theirs.path for placeholder, theirs in pairs if placeholder and supersedes(placeholder, theirs)}
 
     def _in_the_way(self, entries: PackedEntries) -> list[Entry]:
         """The deletions of the `leftovers` below files among these entries. Else the files would wait in silence."""
