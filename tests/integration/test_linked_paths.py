@@ -73,11 +73,12 @@ def test_a_deleted_target_comes_back(site):
     assert (site.top / "current/index.php").read_text() == "good\n"
 
 
-def test_a_switched_link_is_not_restored_by_deleting_its_new_target(site):
+@pytest.mark.parametrize("name", ["current", "current/"])
+def test_a_switched_link_is_not_restored_by_deleting_its_new_target(site, name):
     site.run("mkdir releases/43; echo new >releases/43/index.php; ln -sfn releases/43 current")
-    refusal = site.restore(site.released, below="current/", code=1).stderr
+    refusal = site.restore(site.released, below="current/index.php", code=1).stderr
     assert "led to releases/42" in refusal and f"to switch it back, restore www:{site.name}/current;" in refusal
-    site.restore(site.released, below="current")
+    site.restore(site.released, below=name)
     assert os.readlink(site.top / "current") == "releases/42"
     assert (site.top / "releases/43/index.php").exists()
 

@@ -76,7 +76,8 @@ class LinkedPaths:
     async def at_time(self, where: Named, cluster: ClusterHistory, at_ms: int, hosts: Sequence[str]) -> TreePath:
         """The path to restore to a time: the real one, or the literal one if a link was a directory. Raises CallFailed.
 
-        A link that has been switched since is refused. To restore its new target would delete the release in use.
+        To restore the new target of a link that has been switched since would delete the release in use. So `current/`
+        then means the link, as it does to 0.3.0, and a path below it is refused.
         """
         followed = self.find(where)
         tree, index = followed.tree, self._driver.node.trees[followed.tree].tree
@@ -93,6 +94,8 @@ class LinkedPaths:
         former = follow(tree, lambda path: then.get(path) or index.get(path), tops, followed.names[0], follow_last)
         for link in followed.links if former.real != followed.real else ():
             if (old := then.get(link.path, link)).kind is Kind.LINK and old.target != link.target:
+                if link.path == followed.names[0]:
+                    return link.path
                 raise _switched(followed, old, link, at_ms)
         return former.real
 
