@@ -120,6 +120,7 @@ SLOW = {
 def test_uploads_and_logs_are_no_part_of_a_slow_deployment(shop, script, tmp_path):
     shop.run(RELEASES)
     good, where = shop.state(), shop.agents[0].tree / shop.name
+    earlier = {made["id"] for made in shop.deployments(2)}
 
     def deploy():
         (shop.agents[1].tree / shop.name / "uploads/from-another-host").write_text("root's")
@@ -127,8 +128,8 @@ def test_uploads_and_logs_are_no_part_of_a_slow_deployment(shop, script, tmp_pat
 
     shop.with_visitors(deploy, tmp_path)
     shop.run(f"{AS_WEB} touch uploads/later.pdf")
-    before, found = shop.state(), shop.deployments(2)
-    (name,) = (one["id"] for one in found[1:] if any("releases" in path or "current" in path for path in one["paths"]))
+    before, found = shop.state(), [made for made in shop.deployments(2) if made["id"] not in earlier]
+    (name,) = (made["id"] for made in found if any("releases" in path or "current" in path for path in made["paths"]))
     shop.undo(name, host=2)
     assert without_visitors(shop.state()) == without_visitors(good)
     assert of_visitors(shop.state()) == of_visitors(before) and len(of_visitors(before)) > 10
