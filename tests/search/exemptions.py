@@ -108,6 +108,10 @@ class Exemption(Enum):
         "a private directory is replaced beside a write in it, and a local user may have done so",
         "Otherwise root would hand one user's files to another; the status names the directory.",
     )
+    UNPROVEN_CHOWN = (
+        "the administrator repeats a directory's chown that an old agent made, or merged with its own change of rights",
+        "0.3.0 refuses it too, since a user may have replaced the directory; the status and the upgrade notes say so.",
+    )
     IN_THE_WAY = (
         "the administrator removes an excluded or ignored file that is in the way",
         "No agent may delete a file that is not synced; the status names it.",

@@ -184,7 +184,7 @@ async def _play(world: World) -> None:
 
 async def _converge(world: World, calm_s: float) -> None:
     """Return when all trees have been equal for a time, and all agents say so."""
-    began, pause, calm, has_restarted = world.now, 0.4, False, False
+    began, pause, calm, has_restarted, has_repeated = world.now, 0.4, False, False, False
     while True:
         for _ in range(8):  # a status is expensive
             await trio.sleep(calm_s if calm else pause)
@@ -210,7 +210,9 @@ async def _converge(world: World, calm_s: float) -> None:
             for host, status in zip(world.hosts, statuses, strict=True):
                 host.note(f"status: {_not_in_sync(host, status) or 'in sync'}")
             _end_if_refused_rightly(world, statuses)
-            world.fail("convergence", lacking)
+            if has_repeated or not await _repeat_unproven_chowns(world, statuses):
+                world.fail("convergence", lacking)
+            began, has_repeated = world.now, True
         calm, pause = lacking is None, min(pause * 1.2, 1)
 
 
@@ -239,6 +241,27 @@ def _end_if_refused_rightly(world: World, statuses: list[Status | None]) -> None
     if refused and world.difference(refused) is None:
         world.excuse_difference(Exemption.PRIVATE_DIRECTORY)
         world.finish()
+
+
+async def _repeat_unproven_chowns(world: World, statuses: list[Status | None]) -> bool:
+    """Repeat a directory's ``chown`` where the status asks for it, if an old agent's rights of it came in between.
+
+    Their versions don't prove that the directory has kept its inode. Returns whether there was any.
+    """
+    repeated = list[Operation]()
+    for host, status in zip(world.hosts, statuses, strict=True):
+        for failure in status.trees[0].failing if status else ():
+            acts = [act for act in world.record.by_path[failure.path] if act.is_of_rights]
+            chowns = [act for act in acts if act.host != host.number and act.after.uid != act.before.uid]
+            if "by hand" not in failure.reason or not chowns:
+                continue
+            involved = [act for act in acts if act is chowns[-1] or act.is_concurrent(chowns[-1])]
+            if any(world.hosts[act.host].ran(world.scenario.release, act.time) for act in involved):
+                world.excuse_difference(Exemption.UNPROVEN_CHOWN)
+                repeated.append(Operation("chown", host.number, failure.path, n=chowns[-1].after.uid))
+    for operation in repeated:
+        await carry_out(world, operation)
+    return bool(repeated)
 
 
 async def _attend(world: World, host: Host) -> Status | None:
