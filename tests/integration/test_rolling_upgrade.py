@@ -1,7 +1,8 @@
 """A cluster of 0.2.0 is upgraded host by host, as docs/upgrade.md says, while it is in use.
 
 Each host runs the agent, the gate and the commands of the release that it has at the time. Each class below uses one
-feature, records what it may expect, and checks that after the last upgrade.
+feature, records what it may expect, and checks that after the last upgrade. `matrix/test_upgrade_in_use.py` uses
+them for 0.3.0.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import os
 import stat
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -31,7 +32,7 @@ pytestmark = [pytest.mark.root, pytest.mark.slow]
 RELEASE = "dc18690b"
 HOSTS = ["web0", "web1", "web2"]
 RECORDS = "records"
-_CONFIG = 'conflicts = "aside"\nkeep_versions_days = 30\n[gate]\nworkloads = ["process"]\n'
+CONFIG = 'conflicts = "aside"\nkeep_versions_days = 30\n[gate]\nworkloads = ["process"]\n'
 _PROGRAM = """
 import fcntl, pathlib, signal, sys
 records, outside = map(pathlib.Path, sys.argv[1:])
@@ -64,11 +65,17 @@ def run_json(agent: Agent, *words: str) -> Any:
     return json.loads(run(agent, *words, "--json"))
 
 
-def contents(tree: Path) -> dict[str, bytes]:
-    """The content of each file by its relative path, without the workload's records."""
-    tops = [top for top in tree.iterdir() if top.name not in (".l2sync", RECORDS)]
+def contents(tree: Path, skipped: Collection[str] = ()) -> dict[str, bytes]:
+    """The content of each file by its relative path, without the workload's records and the ``skipped`` directories."""
+    tops = [top for top in tree.iterdir() if top.name not in (".l2sync", RECORDS, *skipped)]
     paths = [path for top in tops for path in (top, *top.rglob("*"))]
     return {str(path.relative_to(tree)): path.read_bytes() for path in paths if path.is_file()}
+
+
+def stored_settings(agent: Agent, prefix: str) -> dict[str, str]:
+    """The values in a member's own copy, by name."""
+    listed = map(json.loads, run(agent, "setting", "list", prefix, "--stale", "--json").splitlines())
+    return {setting["name"]: setting["value"] for setting in listed}
 
 
 def mode(path: Path) -> int:
@@ -125,13 +132,13 @@ class Services:
 
 
 class Files:
-    """Users' files, and the conflicts between their edits."""
+    """Users' files, and the conflicts between their edits. ``skipped``: directories that other classes check."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster: Cluster, skipped: Collection[str] = ()) -> None:
+        self._cluster, self._skipped = cluster, skipped
         tree = cluster.agents[0].tree
         write_all_kinds(tree)
-        self.expected = contents(tree)
+        self.expected = contents(tree, skipped)
         self._untouched = [f"d{number % 5}/f{number}" for number in range(4, 40)]
         self._losers: dict[str, bytes] = {}
 
@@ -161,30 +168,33 @@ class Files:
         """All hosts have exactly the expected files and conflict copies."""
         self._cluster.flush()
         for agent in self._cluster.agents:
-            assert contents(agent.tree) == self.expected, name(agent)
+            assert contents(agent.tree, self._skipped) == self.expected, name(agent)
             copies = [(one["of"], (agent.tree / one["path"]).read_bytes()) for one in run_json(agent, "conflicts")]
             assert sorted(copies) == sorted(self._losers.items()), name(agent)
 
     def check_attributes(self) -> None:
-        self._cluster.judge()
         tree = self._cluster.agents[0].tree
         assert (tree / "link").readlink() == Path("d1/f1")
         assert (tree / "d2/again").samefile(tree / "d2/f2")
         assert mode(tree / "d3/f3") == 0o640
 
+    def keep_oldest_copy(self, agent: Agent) -> None:
+        """Resolve the oldest conflict in favour of its loser."""
+        oldest = next(iter(self._losers))
+        (copy,) = [found["path"] for found in run_json(agent, "conflicts") if found["of"] == oldest]
+        run(agent, "resolve", str(agent.tree / copy), "--keep", "this")
+        self.expected[oldest] = self._losers.pop(oldest)
+
     def resolve_conflicts(self) -> None:
-        """Keep the copy that 0.2.0 has made, and the winners of the later conflicts."""
+        """Keep the oldest copy, and the winners of the later conflicts."""
         first, second, _ = self._cluster.agents
-        oldest, *later = self._losers
-        (copy,) = [one["path"] for one in run_json(first, "conflicts") if one["of"] == oldest]
-        run(first, "resolve", str(first.tree / copy), "--keep", "this")
-        run(second, "resolve", *(str(second.tree / path) for path in later), "--keep", "newest")
-        self.expected[oldest] = self._losers[oldest]
+        self.keep_oldest_copy(first)
+        run(second, "resolve", *(str(second.tree / path) for path in self._losers), "--keep", "newest")
         self._losers.clear()
 
 
 class KeptVersions:
-    """Files that web0 replaces or deletes, so that 0.2.0 keeps them on the other hosts."""
+    """Files that web0 replaces or deletes, so that the old release keeps them on the other hosts."""
 
     MODES = (("kept/replaced", 0o644), ("kept/deleted", 0o640), ("kept/private/key", 0o644))
 
@@ -199,7 +209,8 @@ class KeptVersions:
             (self._author.tree / path).chmod(bits)
         self._originals = {path: files.expected[path] for path, _ in self.MODES}
 
-    def make(self) -> None:
+    def make(self, *options: str) -> None:
+        """``options``: those with which the old release lists only a host's own versions."""
         with self._author.stopped():
             self._files.write(self._author, "kept/replaced", "its successor")
             self._files.delete(self._author, "kept/deleted")
@@ -207,7 +218,7 @@ class KeptVersions:
             (self._author.tree / "kept/private").rmdir()
         self._cluster.flush()
         for agent in self._keepers:
-            self._listed[agent] = self._list(agent)
+            self._listed[agent] = self._list(agent, *options)
             assert [path for path, _ in self._listed[agent]] == sorted(self._originals)
 
     def restore(self) -> None:
@@ -217,6 +228,18 @@ class KeptVersions:
         for number, path in enumerate(self._originals):
             run(self._keepers[number % 2], "restore", f"www:{path}")
         self._files.expected.update(self._originals)
+
+    def check_listed(self) -> None:
+        """Each keeper still lists its versions, under the same ids. Restores may have added others."""
+        for agent, listed in self._listed.items():
+            assert set(listed) <= set(self._list(agent, "--local")), name(agent)
+
+    def restore_on(self, agent: Agent) -> None:
+        """Restore one file, another for each host. The author has to fetch it."""
+        path, bits = self.MODES[agent.number]
+        run(agent, "restore", f"www:{path}")
+        assert mode(agent.tree / path) == bits
+        self._files.expected[path] = self._originals[path]
 
     def check_rights(self) -> None:
         for agent in self._cluster.agents:
@@ -255,13 +278,15 @@ class QuorumData:
         run(setter, "setting", "set", f"stage/{stage}", name(setter))
         self._receive(receiver)
 
+    def check_settings(self) -> None:
+        await_members(self._cluster.agents, len(HOSTS))
+        for agent in self._cluster.agents:
+            assert stored_settings(agent, "stage/") == self._settings
+
     def check(self) -> None:
         """Each member has all settings, and each message is delivered once, in order."""
         agents = self._cluster.agents
-        await_members(agents, len(HOSTS))
-        for agent in agents:
-            listed = map(json.loads, run(agent, "setting", "list", "stage/", "--stale", "--json").splitlines())
-            assert {one["name"]: one["value"] for one in listed} == self._settings
+        self.check_settings()
         while self._waiting:
             self._receive(agents[len(self._waiting) % len(agents)])
         show = ("--", "sh", "-c", 'echo "$(cat) $L2SYNC_DELIVERIES"')
@@ -280,8 +305,8 @@ class QuorumData:
 class Workload:
     """A process that appends numbered records to a file in the tree, and to a ledger outside all trees."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster: Cluster, replicas: Sequence[str]) -> None:
+        self._cluster, self._replicas = cluster, list(replicas)
         self._outside = cluster.place / "workload"
         self._outside.mkdir()
         (self._outside / "ledger").touch()
@@ -298,11 +323,12 @@ class Workload:
         return {str(agent.tree): agent for agent in self._cluster.agents}[self._ledger()[-1][1]]
 
     def await_replicas(self) -> None:
-        assert wait(lambda: sorted(self._info()["replicas"]) == HOSTS), self._info()
+        assert wait(lambda: sorted(self._info()["replicas"]) == self._replicas), self._info()
 
     @contextmanager
     def paused(self) -> Iterator[None]:
         """It runs on meanwhile, but writes nothing, so that trees can be compared."""
+        (self._outside / "paused").unlink(missing_ok=True)
         (self._outside / "pause").touch()
         assert wait((self._outside / "paused").exists)
         yield
@@ -318,6 +344,8 @@ class Workload:
         host, info = self.await_record(), self._info()
         assert (info["state"], info["host"]) == ("running", name(host))
         assert not (self._outside / "ran-twice").exists()
+        trees = {str(agent.tree) for agent in self._cluster.agents if name(agent) in self._replicas}
+        assert {tree for _, tree in self._ledger()} <= trees
 
     def _ledger(self) -> list[list[str]]:
         *complete, _ = (self._outside / "ledger").read_text().split("\n")
@@ -328,15 +356,15 @@ class Workload:
 
 
 class Site:
-    """A cluster with all of the above."""
+    """A cluster with all of the above. ``skipped``: see `Files`. ``replicas``: the hosts that have the whole tree."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, skipped: Collection[str] = (), replicas: Sequence[str] = HOSTS) -> None:
         self.cluster = cluster
         self.services = Services(cluster)
-        self.files = Files(cluster)
+        self.files = Files(cluster, skipped)
         self.kept = KeptVersions(cluster, self.files)
         self.data = QuorumData(cluster)
-        self.workload = Workload(cluster)
+        self.workload = Workload(cluster, replicas)
 
     def populate(self) -> None:
         """Start the cluster, and make each kind of state. The workload begins on a host that is not the master."""
@@ -345,22 +373,37 @@ class Site:
         self.cluster.settle()
         self.cluster.flush()
         self.kept.make()
-        assert agents[-1].end() == 0
-        self.files.make_conflict(agents[-1])
+        self.make_conflicts(1)
+        self.services.found_quorum()
+        self.begin_use(agents[self.services.await_master().number - 1])
+
+    def make_conflicts(self, count: int) -> None:
+        down = self.cluster.agents[-1]
+        assert down.end() == 0
+        for _ in range(count):
+            self.files.make_conflict(down)
         self.cluster.start()
         self.cluster.settle()
-        self.services.found_quorum()
-        self.workload.add(agents[self.services.await_master().number - 1])
+
+    def begin_use(self, workload_host: Agent) -> None:
+        self.workload.add(workload_host)
         self.data.fail_messages()
         self._use("before")
         self.files.check()
 
     def upgrade(self, agent: Agent) -> None:
+        with self.upgrading(agent):
+            pass
+
+    @contextmanager
+    def upgrading(self, agent: Agent) -> Iterator[None]:
+        """The host is down in the block, and of this release afterwards."""
         self.workload.await_replicas()
         self.services.stop(agent)
         assert self.workload.await_record() is not agent
         self.files.make_conflict(agent)
         self._use(f"{name(agent)}-down")
+        yield
         self.services.start_upgraded(agent)
         self._use(f"{name(agent)}-upgraded")
         self.files.check()
@@ -379,17 +422,21 @@ def logs(cluster: Cluster) -> list[Path]:
     return [path for agent in cluster.agents for path in sorted(agent.place.glob("*log"))]
 
 
+def print_logs(cluster: Cluster) -> None:
+    for path in logs(cluster):
+        print(f"{path}:\n{path.read_text()[-6000:]}")
+
+
 @pytest.fixture
 def site(place: Path, tmp_path: Path) -> Iterator[Site]:
     """Three hosts with 0.2.0, not started yet. A failed test shows the ends of their logs."""
     old = unpack(RELEASE, tmp_path)
-    with Cluster(len(HOSTS), place, more=_CONFIG) as cluster:
+    with Cluster(len(HOSTS), place, more=CONFIG) as cluster:
         for agent in cluster.agents:
             agent.code = old
             agent.tree.chmod(0o755)
         yield Site(cluster)
-        for path in logs(cluster):
-            print(f"{path}:\n{path.read_text()[-6000:]}")
+        print_logs(cluster)
 
 
 def test_a_cluster_of_0_2_0_is_upgraded_host_by_host_while_in_use(site: Site) -> None:
@@ -405,6 +452,7 @@ def test_a_cluster_of_0_2_0_is_upgraded_host_by_host_while_in_use(site: Site) ->
     site.kept.restore()
     with site.workload.paused():
         site.files.check()
+        site.cluster.judge()
         site.files.check_attributes()
         site.workload.check_records()
     site.kept.check_rights()

@@ -107,15 +107,19 @@ class Use:
 
     def check(self) -> None:
         self._cluster.flush()
+        self.check_modes()
+        assert {top.name for top in self._cluster.agents[0].tree.iterdir()} == {".l2sync", "site"}
+        self._cluster.judge()
+
+    def check_modes(self) -> None:
         for agent in self._cluster.agents:
             found = {path: mode(agent.tree / path) for path in self._files(agent.tree)}
             assert found.keys() == self._modes.keys()
             assert {path: oct(bits) for path, bits in found.items() if bits not in self._modes[path]} == {}
-        self._cluster.judge()
 
     @staticmethod
     def _files(tree: Path) -> list[str]:
-        return [path for path, entry in snapshot(tree).items() if stat.S_ISREG(entry.mode)]
+        return [f"site/{path}" for path, entry in snapshot(tree / "site").items() if stat.S_ISREG(entry.mode)]
 
 
 def test_the_mix_of_versions_restricts_no_file(old: Cluster) -> None:
