@@ -1,4 +1,4 @@
-"""This release starts on what the real agents of earlier releases have stored, and e8db0998 on what this one has."""
+"""This release starts on what the real agents of earlier releases have stored, and they on what this one has."""
 
 from __future__ import annotations
 
@@ -59,6 +59,138 @@ def tree_status(agent: Agent) -> dict[str, Any]:
     assert wait(agent.answers), (agent.place / "log").read_text()
     tree: dict[str, Any] = (agent.status() or {})["trees"][0]
     return tree
+
+
+def extended(*releases: str) -> list[object]:
+    return [pytest.param(release, marks=pytest.mark.extended) for release in releases]
+
+
+def upgrade_together(made: Cluster) -> None:
+    """Start the agents, which are down, with this release."""
+    for agent in made.agents:
+        agent.code = None
+    made.start()
+
+
+def stop(made: Cluster) -> None:
+    for agent in made.agents:
+        assert agent.end() == 0
+
+
+def start_release(made: Cluster, release: str, code: Path, tree_settings: str = "") -> None:
+    """Start all agents with an earlier release, which is unpacked into ``code``."""
+    (unpack(release, code) / "sdnotify.py").write_text(NO_SYSTEMD)
+    for agent in made.agents:
+        agent.code = code
+        agent.config.write_text(agent.config.read_text() + tree_settings)
+    made.start()
+
+
+@pytest.mark.parametrize("release", ["70f57991", *extended("e8db0998", "dc18690b", "d030b3c9")])
+def test_the_index_conflict_copies_kept_versions_and_bans(cluster: Make, tmp_path: Path, release: str) -> None:
+    made = cluster(2)
+    author, keeper = made.agents
+    for path in ("replaced", "deleted", "deleted-later", "edited-later"):
+        (author.tree / path).write_text(f"the first {path}")
+    for agent in made.agents:
+        (agent.tree / "fought").write_text(f"of web{agent.number}")
+        (agent.place / "state").mkdir()
+        (agent.place / "state/nodes.json").write_text('{"intruder": 9}')  # only nodes that were seen can be banned
+    start_release(made, release, tmp_path, "keep_versions_days = 30\n")
+    assert wait(lambda: all(len([*agent.tree.glob("[!.]*")]) == 6 for agent in made.agents)), logs(made)
+    (author.place / "next").write_text("its successor")
+    (author.place / "next").rename(author.tree / "replaced")
+    (author.tree / "deleted").unlink()
+
+    def versions() -> set[tuple[str, str]]:
+        return {(found["path"], found["id"]) for found in json.loads(run(keeper, "versions", "www", "--json"))}
+
+    assert wait(lambda: {"replaced", "deleted"} <= dict(versions()).keys()), logs(made)
+    kept = versions()
+    run(author, "ban", "intruder")
+    stop(made)
+    # Without the index, the deleted file would return, and the edit would be a conflict.
+    (keeper.tree / "deleted-later").unlink()
+    (keeper.tree / "edited-later").write_text("edited")
+    os.utime(keeper.tree / "edited-later", (1, 1))
+
+    upgrade_together(made)
+    made.flush()
+    assert kept <= versions() and "intruder" in json.dumps((author.status() or {})["bans"])
+    for agent in made.agents:
+        assert [copy["of"] for copy in json.loads(run(agent, "conflicts", "--json"))] == ["fought"]
+    loser = next(author.tree.glob("fought.conflict-*"))
+    expected = {"fought": loser.read_text(), "edited-later": "edited"}
+    run(author, "resolve", str(loser), "--keep", "this")
+    for path in ("replaced", "deleted"):
+        run(keeper, "restore", f"www:{path}")
+        expected[path] = f"the first {path}"
+    made.flush()
+    made.judge()
+    assert {path.name: path.read_text() for path in author.tree.glob("[!.]*")} == expected
+
+
+@pytest.mark.parametrize("release", ["dc18690b", *extended("d030b3c9")])
+def test_a_pause_outlasts_the_upgrade(cluster: Make, tmp_path: Path, release: str) -> None:
+    made = cluster(2)
+    timed, untimed = made.agents
+    start_release(made, release, tmp_path)
+    made.settle()
+    run(timed, "pause", "www", "--for", "1h")
+    run(untimed, "pause", "www")
+    ends = [tree_status(agent)["paused_until"] for agent in made.agents]
+    assert ends[0] > 0 == ends[1]
+    stop(made)
+    (untimed.tree / "half-done").touch()
+
+    upgrade_together(made)
+    for agent in made.agents:
+        assert wait(agent.answers)
+    assert wait(lambda: [tree_status(agent)["paused_until"] for agent in made.agents] == ends)
+    run(timed, "resume", "www")
+    assert wait(lambda: "paused on web1" in timed.ask("flush").stderr)
+    assert not (timed.tree / "half-done").exists()
+    run(untimed, "resume", "www")
+    assert wait((timed.tree / "half-done").exists)
+
+
+@pytest.mark.extended
+def test_a_change_of_rights_that_0_3_0_has_marked_beats_a_concurrent_edit(cluster: Make, tmp_path: Path) -> None:
+    """The versions first meet after the upgrade. Without its mark, the opened file would get the loser's mode."""
+    made = cluster(2)
+    closer, writer = made.agents
+    (closer.tree / "directory").mkdir(0o755)
+    for path in ("closed", "opened"):
+        (closer.tree / path).write_text("first")
+        (closer.tree / path).chmod(0o640)
+    start_release(made, "d030b3c9", tmp_path)
+    made.settle()
+    made.flush()
+    modes = {"closed": 0o600, "opened": 0o644, "directory": 0o700}
+    assert writer.end() == 0
+    (closer.tree / "opened").write_text("the winning edit")
+    for path, mode in modes.items():
+        (closer.tree / path).chmod(mode)
+    made.flush()
+    assert closer.end() == 0
+    writer.start()
+    for path in ("closed", "opened", "directory/new"):
+        (writer.tree / path).write_text("edited")
+    os.utime(writer.tree / "opened", (1, 1))
+    made.flush()
+    assert writer.end() == 0
+
+    upgrade_together(made)
+    made.settle()
+    made.flush()
+    made.judge()
+    assert {path: (writer.tree / path).stat().st_mode & 0o777 for path in modes} == modes
+    assert (writer.tree / "opened").read_text() == "the winning edit"
+    assert {(closer.tree / path).read_text() for path in ("closed", "directory/new")} == {"edited"}
+    copies = {copy["of"]: closer.tree / copy["path"] for copy in json.loads(run(closer, "conflicts", "--json"))}
+    assert copies.pop("opened").read_text() == "edited"
+    # A `chmod` under 0.3.0 counts as an edit, so its version may be kept too.
+    assert {(path, copy.stat().st_mode & 0o777) for path, copy in copies.items()} <= {("closed", 0o600)}
 
 
 def test_the_state_of_70f57991(cluster: Make, tmp_path: Path) -> None:
@@ -171,8 +303,9 @@ def add_to_state(made: Cluster, word: str) -> str:
     return run(agent, "token", "add", word, "--role", "read", "--config", str(agent.config)).strip()
 
 
-def test_the_state_of_e8db0998_after_an_upgrade_and_a_downgrade(cluster: Make, tmp_path: Path) -> None:
-    made, old = cluster(1), unpack("e8db0998", tmp_path)
+@pytest.mark.parametrize("release", ["e8db0998", *extended("dc18690b", "d030b3c9")])
+def test_the_state_directory_after_an_upgrade_and_a_downgrade(cluster: Make, tmp_path: Path, release: str) -> None:
+    made, old = cluster(1), unpack(release, tmp_path)
     (agent,) = made.agents
     with open(agent.config, "a") as file:
         file.write(HOOK.format(place=agent.place))

@@ -276,3 +276,22 @@ def test_a_run_of_0_2_0_gets_a_position_and_still_fails_over_to_0_2_0(place: Pat
         assert wait(lambda: "web2" in here.info()["replicas"]) and here.replica.code == old
         here.cut_power(here.writer)
         assert here.await_starts(3) == [0, ORDERS, ORDERS]
+
+
+@pytest.mark.extended
+def test_a_position_of_0_3_0_tells_a_complete_copy_from_an_older_one(place: Path, tmp_path: Path) -> None:
+    with shop(place, code=unpack("d030b3c9", tmp_path)) as here:
+        here.open()
+        (here.writer.tree / "early").touch()
+        assert run(here.writer, "flush").returncode == 0
+        take_snapshot(here.replica)
+        here.take_orders()
+        here.await_recorded()
+        here.cut_power(here.writer)
+        here.cut_power(here.replica)
+        roll_back(here.replica, "state", "tree")
+        here.writer.code = here.replica.code = None
+        here.boot(here.replica)
+        here.await_refusal()
+        here.writer.start()  # without its gate
+        assert here.await_starts(2) == [0, ORDERS]
