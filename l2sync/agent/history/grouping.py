@@ -37,6 +37,8 @@ _HOUR_MS = 3_600_000
 """A writer who has not paused for so long begins another deployment at the full hour."""
 LOOKBACK_MS = 3 * _HOUR_MS
 _DIR, _SAME_DIRECTORY = int(Kind.DIR), int(After.SAME_DIRECTORY)
+_HEADS_OF_0_3_0 = Head(Kind.FILE, 0, 0, 0, 0, 0, 0, 0), Head(Kind.TOMBSTONE, 0, 0, 0, 0, 0, 0, 0)
+"""They stand in for those of a living and of a deleted entry, which it hasn't logged."""
 _Writer = tuple[int, bool, int]
 """A user, whether these are his log files, and the number of marks before his changes."""
 
@@ -52,6 +54,8 @@ class _Stream:
     last_ms: int
     stands_for: set[int] = field(default_factory=set)
     """For root: the users in whose names he has worked."""
+    is_of_0_3_0: bool = False
+    """Whether its last change has no owner. Then a short pause ends it, or it would take in the uploads."""
 
 
 @dataclass(slots=True)
@@ -95,7 +99,7 @@ class _Host:
             stream = self._streams[key] = _Stream(before, burst, at_ms, at_ms, at_ms)
         if not stream.burst.changes:
             stream.burst_ms = at_ms
-        stream.last_ms = at_ms
+        stream.last_ms, stream.is_of_0_3_0 = at_ms, head in _HEADS_OF_0_3_0
         stream.burst.add(path, change)
 
     def _set_lineage(self, writer: int) -> None:
@@ -127,7 +131,7 @@ class _Host:
             is_endless = at_ms - stream.first_ms > _HOUR_MS and at_ms // _HOUR_MS > stream.last_ms // _HOUR_MS
             if is_endless or stream.last_ms < paused_ms:
                 self._end_burst(stream)
-            if is_endless or stream.last_ms < ended_ms:
+            if is_endless or stream.last_ms < (paused_ms if stream.is_of_0_3_0 else ended_ms):
                 self._ended.append(self._streams.pop(key).before)
         for name, span in list(self._spans.items()):
             last = None if span.work.mark is None else span.work.mark.last
@@ -186,7 +190,7 @@ class _Host:
 
 def _heads(record: Record) -> Iterable[Head]:
     if len(record.heads) != HEAD_SIZE * len(record.paths):
-        return (Head(Kind.TOMBSTONE if after else Kind.FILE, 0, 0, 0, 0, 0, 0, 0) for after in record.after)  # by 0.3.0
+        return (_HEADS_OF_0_3_0[bool(after)] for after in record.after)
     return map(Head._make, HEAD.iter_unpack(record.heads))
 
 

@@ -1,9 +1,12 @@
 """How the changes in a real index's undo log are grouped into deployments."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
 from l2sync.agent.history.deployments import DeploymentLog
+from l2sync.agent.history.grouping import grouped
 from l2sync.agent.history.past import entry_of
 from l2sync.modtree import Kind, Observation, to_entry
 from l2sync.modtree.entry import MOVED
@@ -91,6 +94,19 @@ def test_hosts_users_and_logs_are_apart_and_pauses_do_not_cut(log):
         log.write(f"other{number}", host="web2")
     expected = "access.log", "other0 other1 other2", "page0 page1 page2", "uploads/0 uploads/1 uploads/2"
     assert log.groups() == [*expected, "uploads/app.log"]
+
+
+def test_what_0_3_0_has_logged_is_cut_at_short_pauses_as_it_was_listed(log):
+    for words, pause in ("a", 100_000), ("b", 1000), ("uploads/c", 3000), ("-a", 3000):
+        log.write(words, pause=pause)
+
+    def without_heads(row):
+        record = replace(row.record(), heads=bytearray())
+        return SimpleNamespace(number=row.number, at_ms=row.at_ms, record=lambda: record)
+
+    with log.index.undo_log.snapshot() as snapshot:
+        found = [sorted(work.changes) for work in grouped(map(without_heads, snapshot.rows_since(0)), [])]
+    assert found[1:] == [[b"a", b"b"], [b"uploads/c"], [b"a"]]
 
 
 @pytest.mark.parametrize(
