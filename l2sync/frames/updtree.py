@@ -386,7 +386,8 @@ def pack_updtree(tree: int, batch: int, payload: Payload) -> bytes:
     if len(raw) > MAX_PAYLOAD:
         raise LocalError(f"a payload of {len(raw)} bytes; no reader would unpack it")
     if len(raw) >= _WORTH_COMPRESSING:
-        small = zstandard.compress(raw, level=6)
+        # A reply may be megabytes of content, and the node's loop waits meanwhile.
+        small = zstandard.compress(raw, level=1 if isinstance(payload, Call) else 6)
         if len(small) < len(raw):
             return Updtree(tree, batch, payload.FORM, Codec.ZSTD, small).pack()
     return Updtree(tree, batch, payload.FORM, Codec.RAW, raw).pack()

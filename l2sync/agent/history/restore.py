@@ -28,6 +28,7 @@ _PORTION = 2000
 _MAX_PORTIONS = 128
 """Each holds descriptors while it is staged, so a larger restore has larger portions."""
 _CONCURRENT_FETCHES = 3
+_POLL_S, _IDLE_POLLS = 0.005, 10
 NOT_KEPT = "no host that could be asked keeps this version"
 
 
@@ -122,11 +123,22 @@ class Restore:
                 later = (step for one in portions[at + 1 :] for step in one.steps)
                 if portion.steps[0].phase is Phase.OPENINGS:
                     await self._check_openings()
+                began = trio.current_time()
                 if errors := await self._commit(portion):
                     await trio.to_thread.run_sync(self._plan.fail, errors, later)
+                if len(portion.steps) >= _PORTION and portion is not portions[-1]:
+                    await self._yield_disk(trio.current_time() - began)
         finally:
             for portion in () if self._executor.worker.closed else portions:
                 self._executor.carry_out(api.Discard(self._tree, portion.key))
+
+    async def _yield_disk(self, timeout_s: float) -> None:
+        """Wait until the tree's thread is idle. It also reads what is sent, so peers would else begin late."""
+        with trio.move_on_after(timeout_s):
+            idle = 0
+            while idle < _IDLE_POLLS:
+                await trio.sleep(_POLL_S)
+                idle = 0 if self._executor.worker.waiting else idle + 1
 
     async def _stage_all(self, portions: list[_Portion]) -> None:
         limiter = trio.CapacityLimiter(_CONCURRENT_FETCHES)
