@@ -54,7 +54,7 @@ _FILES = (
 )
 
 PEERS = tuple(
-    PeerInfo(n, f"web{n}", "online", 0.2 + n / 37, 0.2, 1500, True, since=NOW - n * 7000, version="0.2.0")
+    PeerInfo(n, f"web{n}", "online", 0.2 + n / 37, 0.2, 1500, True, since=NOW - n * 7000, version="0.4.0")
     for n in range(2, 6)
 )
 WWW = replace(screens.WWW, conflicts=1, disk_free=310 * GIB, disk_size=900 * GIB)

@@ -48,9 +48,9 @@ NOW = 1_800_007_200
 HOUR = 3600
 LOSS = str(Loss(781, 784, 50, ((TreePath(b"sites-enabled"), 700), (TreePath(b"modules"), 80)), 3))
 
-WEB2 = PeerInfo(1, "web2", "online", 0.31, 0.2, in_sync=True, since=NOW - 30 * HOUR, version="0.1.0")
-WEB3 = PeerInfo(2, "web3", "online", 0.28, 0.4, in_sync=True, since=NOW - 2 * HOUR, version="0.1.0")
-GONE = PeerInfo(2, "web3", "offline", None, 3.0 * HOUR, since=NOW - 3 * HOUR, version="0.0.9")
+WEB2 = PeerInfo(1, "web2", "online", 0.31, 0.2, in_sync=True, since=NOW - 30 * HOUR, version="0.4.0")
+WEB3 = PeerInfo(2, "web3", "online", 0.28, 0.4, in_sync=True, since=NOW - 2 * HOUR, version="0.4.0")
+GONE = PeerInfo(2, "web3", "offline", None, 3.0 * HOUR, since=NOW - 3 * HOUR, version="0.3.0")
 WWW = TreeInfo("www", "/srv/www", "in sync", 12_345, 3 << 30, "ab" * 32, 0, None, 2, watch="fanotify")
 CONF = TreeInfo("conf", "/etc/nginx", "in sync", 784, 9 << 20, "cd" * 32, 0, None, 0, watch="inotify")
 
@@ -60,7 +60,7 @@ def status(peers: tuple[PeerInfo, ...], trees: tuple[TreeInfo, ...], *reasons: s
     away = tuple(AwayInfo(peer.name, peer.since) for peer in peers if peer.state != "online")
     here = len(peers) - len(away)
     alone = 0 if here else max(one.since for one in away)
-    node = NodeInfo(0, "web1", "00000000deadbeef", "0.1.0", since=NOW - 75 * HOUR)
+    node = NodeInfo(0, "web1", "00000000deadbeef", "0.4.0", since=NOW - 75 * HOUR)
     told = Status(
         node, peers, trees, not reasons, reasons, (), {}, attendance=AttendanceInfo(len(peers), here, away, alone)
     )
