@@ -11,6 +11,11 @@ def pause_text(tree: str, until: int, host: str = "") -> str:
     return f"paused{where} for maintenance{_until(until)}; `l2sync resume {tree}`{there} ends the pause"
 
 
+def paused_predicate(reason: str) -> str:
+    """What follows "the tree is", for a `pause_text` or any other reason."""
+    return reason if reason.startswith("paused ") else f"paused: {reason}"
+
+
 def _until(until: int) -> str:
     try:
         return f" until {_EPOCH + timedelta(seconds=until):%Y-%m-%d %H:%M:%S} UTC" if until else ""

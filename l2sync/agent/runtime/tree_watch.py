@@ -16,6 +16,7 @@ from l2sync.agent.scheduler.scheduler import BLIND_INTERVAL, Scheduler
 from l2sync.agent.scheduler.wording import summary
 from l2sync.base.backoff import Backoff
 from l2sync.base.error_text import reason_of
+from l2sync.base.pause_text import paused_predicate
 from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import Entry, TreePath
@@ -193,7 +194,7 @@ class TreeWatch:
     async def _hear_all(self) -> int:
         """Make all changes up to now pending, or scan them; returns the number of differences. Raises as `see_all`."""
         if (reason := self.tree_executor.jobs.paused_reason) is not None:
-            raise RuntimeError(f"{self.tree_executor.name} is paused: {reason}")
+            raise RuntimeError(f"{self.tree_executor.name} is {paused_predicate(reason)}")
         found = await self.scan(None) if self.blind else 0
         if not self.blind:
             await self._drain()

@@ -13,6 +13,7 @@ from enum import Enum, auto
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.error_text import reason_of
+from l2sync.base.pause_text import paused_predicate
 from l2sync.base.time_units import MS, SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.base.wakeups import Wake
@@ -325,7 +326,7 @@ class Scheduler:
 
     def _pause(self, reason: str, now: int) -> None:
         """Let nobody wait for a paused tree. The whole tree is scanned when it is resumed."""
-        error = RuntimeError(f"{self._tree} is paused: {reason}")
+        error = RuntimeError(f"{self._tree} is {paused_predicate(reason)}")
         if (scan := self._scan) is not None and scan.phase is not Phase.RUNNING:
             self._end(scan, error, now)
         self._drop_held(now)

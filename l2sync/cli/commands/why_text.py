@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from l2sync.base.pause_text import paused_predicate
 from l2sync.cli.base.output import printable
 from l2sync.cli.status.layout import Indented
 from l2sync.schema.path_report import Explanation, NodeAccount, VersionInfo
@@ -18,7 +19,7 @@ _REMARKS = {
     "unreadable": "It cannot be read: {text}{again}.",
     "ignored": "It is ignored by {text}. Changes made there are not sent to other hosts.",
     "excluded": "It matches {text} in the setting exclude, so it is neither fetched nor sent.",
-    "paused": "The tree is paused: {text}.",
+    "paused": "The tree is {text}.",
     "options": "The tree is {text}.",
     "scanning": "The tree is being scanned.",
     "changed": "It has changed on disk {text}.",
@@ -54,6 +55,7 @@ def _details(node: NodeAccount) -> Iterator[str]:
     for remark in node.remarks:
         again = "" if remark.again_s is None else f" (next try in {remark.again_s} s)"
         detail = remark.text or ("since the last scan" if remark.about == "changed" else "")
+        detail = paused_predicate(detail) if remark.about == "paused" else detail
         text = _REMARKS.get(remark.about, "{text}").format(text=printable(detail), again=again)
         yield f"{text[:1].upper()}{text[1:]}"
     yield from _failures_below(node)

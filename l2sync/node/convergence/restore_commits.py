@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import cache
 from itertools import chain
 
+from l2sync.base.pause_text import paused_predicate
 from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, only_time, pack_entry, parent, to_entry
 from l2sync.modtree.attribute_clock import with_attribute_clock
 from l2sync.modtree.opened_directory import opens
@@ -38,7 +39,7 @@ def obstacle(shared: SharedTree) -> str | None:
     if shared.receives_only:
         return f"{shared.name} only receives changes here (direction = receive): restore on a host that sends"
     if shared.paused is not None:
-        return f"{shared.name} is paused: {shared.paused}"
+        return f"{shared.name} is {paused_predicate(shared.paused)}"
     if (question := shared.question or shared.holds.waits) is not None:
         return f"{shared.name} awaits a decision: {question}; then repeat this"
     if not shared.scanned or shared.joining or shared.stale_rejoin is not None:

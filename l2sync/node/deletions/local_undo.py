@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from l2sync.base.display_path import display_path
+from l2sync.base.pause_text import paused_predicate
 from l2sync.modtree import ROOT, Entry, Kind, Observation, Resolution, Target, TreePath, ancestors, as_written
 from l2sync.modtree.merge import has_replaced, merge
 from l2sync.node.api import Answer, Commit, Persist, Request, SetAside, UndoRequest
@@ -191,7 +192,7 @@ class LocalUndo(Component):
 
     def _undo(self, shared: SharedTree, path: TreePath, now: int) -> tuple[bool, str]:
         if shared.paused is not None:
-            return False, f"{shared.name} is paused: {shared.paused}"
+            return False, f"{shared.name} is {paused_predicate(shared.paused)}"
         paths = shared.local_only.below(path)
         changes = list(shared.local_only.changes(shared.tree, path))
         if not paths:
