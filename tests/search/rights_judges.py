@@ -116,8 +116,6 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     record, view = world.record, world.record.disks[host.number].view
     if (here := view.get(path)) is None or here.kind != "dir":
         return False
-    above = (act.after for one in ancestors(path) for act in record.by_path[one] if act.after is not None)
-    is_unguarded = any(one.uid not in (0, here.uid) or one.mode & 0o022 for one in above)
     theirs = [act for act in record.by_path[path] if act.host != host.number and act.after is not None]
     unproven = {act for act in theirs if any(world.hosts[act.host].ran(old, act.time) for old in COMMITS)}
     takeovers = [act for act in theirs if act.after.uid != here.uid]
@@ -128,7 +126,14 @@ def would_hand_over(world: World, host: Host, path: str) -> bool:
     writes = (act for below in _files_at(view, [path]) for act in record.by_path[below] if act.host == host.number)
     reclaims = (act for act in record.by_path[path] if act.host == host.number and act.is_of_rights)
     is_overruled = bool(takeovers) and host.in_doubt and any(act in record.void for act in reclaims)
-    return is_unguarded and (is_overruled or any(write.is_concurrent(act) for write in writes for act in made))
+    is_written = any(write.is_concurrent(act) for write in writes for act in made)
+    return is_replaceable(record, path, here) and (is_overruled or is_written)
+
+
+def is_replaceable(record: Record, path: str, directory: State) -> bool:
+    """Whether a user other than root and a directory's owner could ever write to a directory above it."""
+    above = (act.after for ancestor in ancestors(path) for act in record.by_path[ancestor] if act.after is not None)
+    return any(state.uid not in (0, directory.uid) or state.mode & 0o022 for state in above)
 
 
 def _needs_a_right(replacement: State, directory: State) -> bool:

@@ -32,7 +32,7 @@ from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
 from .partial_hosts import PartialWorld
 from .releases import Release
-from .rights_judges import would_hand_over
+from .rights_judges import is_replaceable, would_hand_over
 from .scenario import Operation, Outcome, Scenario
 from .simulated_hashing import SimulatedHashing
 from .simulated_names import has_names
@@ -253,10 +253,13 @@ async def _repeat_unproven_chowns(world: World, statuses: list[Status | None]) -
         for failure in status.trees[0].failing if status else ():
             acts = [act for act in world.record.by_path[failure.path] if act.is_of_rights]
             chowns = [act for act in acts if act.host != host.number and act.after.uid != act.before.uid]
-            if "by hand" not in failure.reason or not chowns:
+            here = world.record.disks[host.number].view.get(failure.path)
+            is_private = here is not None and here.kind == "dir" and here.mode & 0o005 != 0o005
+            if not (chowns and is_private and is_replaceable(world.record, failure.path, here)):
                 continue
             involved = [act for act in acts if act is chowns[-1] or act.is_concurrent(chowns[-1])]
-            if any(world.hosts[act.host].ran(world.scenario.release, act.time) for act in involved):
+            is_unproven = any(world.hosts[act.host].ran(world.scenario.release, act.time) for act in involved)
+            if is_unproven and "by hand" in failure.reason:
                 world.excuse_difference(Exemption.UNPROVEN_CHOWN)
                 repeated.append(Operation("chown", host.number, failure.path, n=chowns[-1].after.uid))
     for operation in repeated:
