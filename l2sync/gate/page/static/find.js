@@ -138,7 +138,8 @@ function stateText(node, newest) {
 
 function remarkText({ about, text, again_s: again }) {
   const next = again === null ? "" : ` (next retry in ${span(again)})`;
-  return `${[REMARKS[about], text].filter(Boolean).join(" ")}${next}`;
+  const lead = about === "paused" && text?.startsWith("paused ") ? "the tree is" : REMARKS[about];
+  return `${[lead, text].filter(Boolean).join(" ")}${next}`;
 }
 
 /** The versions that any host keeps of what was replaced or deleted. */
