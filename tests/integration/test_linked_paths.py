@@ -83,6 +83,21 @@ def test_a_switched_link_is_not_restored_by_deleting_its_new_target(site, name):
     assert (site.top / "releases/43/index.php").exists()
 
 
+def test_a_new_link_is_not_restored_by_deleting_its_target(site):
+    site.run("mkdir releases/43; echo new >releases/43/index.php; ln -s releases/43 live")
+    assert "did not exist" in site.restore(site.released, below="live/index.php", code=1).stderr
+    site.restore(site.released, below="live/")
+    assert not (site.top / "live").is_symlink() and (site.top / "releases/43/index.php").exists()
+
+
+def test_a_link_whose_former_target_is_gone_is_restored_with_a_warning(site):
+    site.run("mkdir releases/43; ln -sfn releases/43 current")
+    assert "not the files in releases/42\n" in site.restore(site.released, "--dry-run", below="current/").stderr
+    site.run("rm -r releases/42")
+    warning = site.restore(site.released, "--dry-run", below="current/").stderr
+    assert f"{site.name}/releases/42 was deleted since: restore that first" in warning
+
+
 def test_a_directory_that_is_a_link_now_keeps_its_history(site):
     before = site.run("mkdir html; echo old >html/index.php; echo old >html/gone.php")
     site.run("rm -r html")

@@ -16,7 +16,7 @@ from l2sync.agent.history.cluster import merged_versions
 from l2sync.agent.history.deployments import newest
 from l2sync.agent.history.marks import Marks
 from l2sync.agent.history.past import Past
-from l2sync.agent.history.report import scope_warnings
+from l2sync.agent.history.report import link_warnings, scope_warnings
 from l2sync.agent.history.selection import Selection
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.peer_calls import CallFailed
@@ -95,15 +95,16 @@ class HistoryRequests:
             raise Refusal("failed", f"no host knows what {tree} was at {when} ({error}): {remedy}") from None
         if path not in past.images and path not in self._driver.node.trees[tree].tree:
             raise Refusal("failed", f"{tree} has no synced path {display_path(path)}, and had none at {when}")
-        top = self._driver.node.trees[tree].tree.get(path)
+        lookup = self._driver.node.trees[tree].tree.get
+        links = list(link_warnings(past, lookup(path), lookup))
         selection = Selection(path, exclude=exclude_rules(query.exclude, tree, self._roots[tree]))
         words = ["l2sync", "restore", f"{tree}:{display_path(path)}", "--before", f"@{query.before:.3f}"]
         words += ["--log-of", query.log_of or cluster.own_name, *(f"--exclude={word}" for word in query.exclude)]
         purpose, expected = Purpose(shlex.join(words), f"to {when}"), (query.plan,) if query.plan else ()
         done = await self._runs.restore(tree, cluster, past, selection, purpose, query.dry_run, expected)
-        warnings = *done.warnings, *scope_warnings(past, query.log_of or cluster.own_name, top)
+        warnings = *done.warnings, *scope_warnings(past, query.log_of or cluster.own_name)
         idle = await trio.to_thread.run_sync(_idle_patterns, query.exclude, selection, past)
-        return replace(done, warnings=(*warnings, *idle))
+        return replace(done, warnings=(*warnings, *links, *idle))
 
 
 def _idle_patterns(words: Sequence[str], selection: Selection, past: Past) -> list[str]:

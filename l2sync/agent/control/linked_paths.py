@@ -76,32 +76,35 @@ class LinkedPaths:
     async def at_time(self, where: Named, cluster: ClusterHistory, at_ms: int, hosts: Sequence[str]) -> TreePath:
         """The path to restore to a time: the real one, or the literal one if a link was a directory. Raises CallFailed.
 
-        To restore the new target of a link that has been switched since would delete the release in use. So `current/`
-        then means the link, as it does to 0.3.0, and a path below it is refused.
+        To restore the target of a link that has been made or switched since would delete the release in use. So
+        `current/` then means the link, as it does to 0.3.0, and a path below it is refused.
         """
         followed = self.find(where)
         tree, index = followed.tree, self._driver.node.trees[followed.tree].tree
         if followed.names[0] not in index:
             refuse_dead_end(followed)
-        then = dict[TreePath, Entry]()
+        then = dict[TreePath, Entry | None]()
         for path in dict.fromkeys(link.path for link in followed.links):
-            image = (await cluster.past(path, at_ms, hosts)).images.get(path, UNKNOWN)
-            if image != UNKNOWN and existed(image):
-                then[path] = entry_of(image)
+            if (image := (await cluster.past(path, at_ms, hosts)).images.get(path, UNKNOWN)) != UNKNOWN:
+                then[path] = entry_of(image) if existed(image) else None
         if not then:
             return followed.real
         tops, follow_last = self._naming.tops(tree), names_directory(where.word)
-        former = follow(tree, lambda path: then.get(path) or index.get(path), tops, followed.names[0], follow_last)
+        former = follow(tree, lambda path: then.get(path, index.get(path)), tops, followed.names[0], follow_last)
         for link in followed.links if former.real != followed.real else ():
-            if (old := then.get(link.path, link)).kind is Kind.LINK and old.target != link.target:
+            if (old := then.get(link.path, link)) is not None and old.kind is not Kind.LINK:
+                break
+            if old is None or old.target != link.target:
                 if link.path == followed.names[0]:
                     return link.path
-                raise _switched(followed, old, link, at_ms)
+                raise _switched(tree, old, link, at_ms)
         return former.real
 
 
-def _switched(followed: Followed, old: Entry, new: Entry, at_ms: int) -> Refusal:
-    link, real = (f"{followed.tree}:{display_path(path)}" for path in (new.path, followed.real))
-    when = date_time(at_ms * 1_000_000)
-    what = f"{link} led to {display_path(old.target)} at {when}, and leads to {display_path(new.target)} now"
-    return Refusal("failed", f"{what}: to switch it back, restore {link}; for the files, restore {real}")
+def _switched(tree: str, old: Entry | None, new: Entry, at_ms: int) -> Refusal:
+    link, when = f"{tree}:{display_path(new.path)}", date_time(at_ms * 1_000_000)
+    was, back = (
+        ("did not exist", "remove it") if old is None else (f"led to {display_path(old.target)}", "switch it back")
+    )
+    what = f"{link} {was} at {when}, and leads to {display_path(new.target)} now"
+    return Refusal("failed", f"{what}: to {back}, restore {link}; or give a later time")

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from blake3 import blake3
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import Entry, Kind, TreePath
+from l2sync.modtree import Entry, Kind, TreePath, link_targets
 from l2sync.schema.history import RestoreStep
 from l2sync.schema.wording import amount
 from l2sync.store import TreeOptions
+from l2sync.store.index.undo_log import UNKNOWN, existed
 
-from .past import STOPPED, Past
+from .past import STOPPED, Past, entry_of
 from .plan import Plan, Step
 
 
@@ -64,14 +65,25 @@ def unkeepable(plan: Plan, options: TreeOptions) -> dict[TreePath, str]:
     return {old.path: reason for old in large if old.chunks not in moved}
 
 
-def scope_warnings(past: Past, own_name: str, top: Entry | None) -> Iterator[str]:
+def scope_warnings(past: Past, own_name: str) -> Iterator[str]:
     """Sentences on why the restore may undo other changes than the user means."""
     if past.host != own_name or past.presence == STOPPED:
         yield f"changes count from when {past.host} learned of them, also those that were made while a host was away"
     if past.is_close:
         yield "changes came less than a second before that time, and stay: see l2sync log --deployments"
-    if top is not None and top.kind is Kind.LINK:
-        yield f"only the link {display_path(top.path)} is restored, not the files in {display_path(top.target)}"
+
+
+def link_warnings(past: Past, top: Entry | None, lookup: Callable[[TreePath], Entry | None]) -> Iterator[str]:
+    """Sentences on what is left, if the path to restore is a symbolic link. ``top``: its entry before the restore."""
+    if top is None or top.kind is not Kind.LINK:
+        return
+    image = past.images.get(top.path, UNKNOWN)
+    if (link := entry_of(image) if image != UNKNOWN and existed(image) else top).kind is not Kind.LINK:
+        return
+    yield f"only the link {display_path(link.path)} is restored, not the files in {display_path(link.target)}"
+    for target in map(TreePath, link_targets(link.path, link.target)):
+        if (entry := lookup(target)) is not None and entry.deleted:
+            yield f"{display_path(target)} was deleted since: restore that first, or the link leads nowhere"
 
 
 def undo_warnings(plan: Plan, options: TreeOptions) -> list[str]:
