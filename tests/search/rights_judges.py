@@ -235,6 +235,7 @@ class Access(Judge):
                 doubt = doubt or (Exemption.NOT_JOINED if is_rejoining else None)
                 if refused:
                     doubt = doubt or self._by_rollback(host, after, acts) or self.by_restriction(path, after)
+                    doubt = doubt or self._by_seed(host, after, acts, [act for act in current if act in firm])
                 self.check(not refused, f"{path or '.'} = {after} refuses {sorted(refused)} on {host.name}", doubt)
                 for act in acts if refused and doubt == Exemption.OF_0_3_0 else ():
                     self.record.withheld[act].append(after)  # a new host repeats it
@@ -249,6 +250,14 @@ class Access(Judge):
         if is_joining and is_former and any(world.troubled(other, since, "replaced") for other in rolled_back):
             return Exemption.SET_BACK
         return None
+
+    def _by_seed(self, host: Host, state: State, acts: list[Act], seeded: list[Act]) -> Exemption | None:
+        """The exemption for the members' rights, if a joining host was copied from one with changes that they lack."""
+        world, since = self.world, self.world.now - _JOINING
+        is_joining = host.joining and (host.joined_at is None or host.joined_at >= since)
+        unsent = [act for act in seeded if act.host != host.number and not world.was_everywhere(act, since)]
+        is_former = any(act.after.rights == state.rights and new.follows(act) for act in acts for new in unsent)
+        return Exemption.NOT_JOINED if is_joining and is_former else None
 
     def _by_lost_state(self, state: State, acts: list[Act], current: list[Act]) -> Exemption | None:
         """The exemption for former rights that a host had when its user wrote into the directory, without a history."""
