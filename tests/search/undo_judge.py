@@ -137,7 +137,8 @@ class Undone(Judge):
         """What may stand at a path after the undo of a deployment that has ``left`` something there."""
         is_directory = any(state is not None and state.kind == "dir" for state in now)
         has_copies = is_directory and any(map(is_copy, self._paths_ever()))
-        if not force and now != {left}:
+        is_temporary = left is None and past == {None}
+        if (is_temporary or not force) and now != {left}:
             return now | past if left is None and has_copies else now  # a deleted directory stands for its copies
         is_occupied = has_copies or any(path in ancestors(other) for other in self.record.disks[host.number].view)
         is_of_a_user = any(state is not None and state.uid for state in now | past | {left})  # it may count as his
