@@ -136,6 +136,11 @@ def is_replaceable(record: Record, path: str, directory: State) -> bool:
     return any(state.uid not in (0, directory.uid) or state.mode & 0o022 for state in above)
 
 
+def _repeats(act: Act, first: Act) -> bool:
+    """Whether an act has put back what an earlier one wrote, after that was replaced."""
+    return act.after == first.after and act.follows(first) and act.before != first.after
+
+
 def _needs_a_right(replacement: State, directory: State) -> bool:
     """Whether a replacement admits a further user. No agent knows if a new owner is in the directory's group."""
     return bool(admitted(replacement) - admitted(directory)) or not directory.mode & 0o001
@@ -715,6 +720,8 @@ class Disclosure(Judge):
         disk = self.record.disks[host.number]
         above = [disk.shown[one] for one in ancestors(path) if one in disk.shown]
         writes = [disk.shown[path]] if path in disk.shown else []
+        # `resolve` writes a version again with its time, so the record may show the first write.
+        writes += [act for act in self.record.by_path[path] for first in writes if _repeats(act, first)]
         writes = writes or [act for act in self.record.acts if act.after and act.after.secret == disk.view[path].secret]
         acts = (act for one in ancestors(path) for act in self.record.by_path[one])
         changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
