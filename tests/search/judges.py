@@ -324,6 +324,8 @@ class Outcome(Judge):
                 doubts.append(self.by_restriction(path, state) or self.by_restore(path, state))
             if all(replacers) and any(map(self._met_a_reissue, acts)):
                 doubts.append(Exemption.UNINDEXED)
+            if all(replacers) and any(map(self._beats_its_replacement, acts)):
+                doubts.append(Exemption.OLDER_TIMES)
             if any(map(self.record.may_return, acts)):
                 doubts.append(Exemption.SET_BACK)
             if self._was_changed_while_kept(path, state):
@@ -333,6 +335,19 @@ class Outcome(Judge):
                 doubts.append(Exemption.CHANGED_IN_PRIVATE)
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
+
+    def _beats_its_replacement(self, act: Act) -> bool:
+        """Whether a write and a concurrent one were each replaced by a file that is older than the other, and is kept."""
+        copies = [state for path, state in self.record.disks[0].view.items() if is_copy(path)]
+
+        def has_lost(write: Act, rival: Act) -> bool:
+            later = (other.after for other in self.record.replacers(write) if other.after is not None)
+            return any(
+                new.mtime_ns < rival.after.mtime_ns and same_content(new, copy) for new in later for copy in copies
+            )
+
+        rivals = (rival for rival in self.record.by_path[act.path] if rival.after and rival.is_concurrent(act))
+        return any(has_lost(act, rival) and has_lost(rival, act) for rival in rivals)
 
     def _met_a_reissue(self, act: Act) -> bool:
         """Whether a write has replaced a host's unsent change just as that host lost a peer, or stopped."""
