@@ -116,6 +116,10 @@ class Exemption(Enum):
         "two hosts replace a file by ones with older times, while their earlier versions are on their way",
         "The later time wins on each host. Both replacements are conflict copies, which the status names.",
     )
+    LEFTOVER_TIME = (
+        "an ignored file has changed the time of a deleted directory that stays",
+        "A new version would bring the directory back on all hosts, for a file that they don't have.",
+    )
     IN_THE_WAY = (
         "the administrator removes an excluded or ignored file that is in the way",
         "No agent may delete a file that is not synced; the status names it.",

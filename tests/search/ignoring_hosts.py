@@ -245,10 +245,23 @@ class IgnoringWorld(World):
             rules, both = [self.rules.with_kept(host) for host in pair], [views[host] for host in pair]
             parts = ({path: one for path, one in view.items() if not _is_hidden(rules, path, one)} for view in both)
             for path, one, two in changes(*parts):
-                if path not in ignored and not self._stays_for_ignored(path, rules, both):
+                if one and two and one._replace(mtime_ns=two.mtime_ns) == two and self._has_own_time(path, pair, both):
+                    self.excuse_difference(Exemption.LEFTOVER_TIME)
+                elif path not in ignored and not self._stays_for_ignored(path, rules, both):
                     first, second = (host.name for host in pair)
                     return f"{path or '.'} is {one or 'missing'} on {first}, and {two or 'missing'} on {second}"
         return None
+
+    def _has_own_time(self, path: str, pair: tuple[Host, Host], views: list[View]) -> bool:
+        """Whether a user has removed a directory, and one of two hosts has last changed an ignored file in it."""
+        if not any(act.after is None for act in self.record.by_path[path]):
+            return False
+        for host, view in zip(pair, views, strict=True):
+            acts = [act for act in self.record.acts if act.host == host.number and ancestors(act.path)[-1:] == [path]]
+            last, rules = acts[-1] if acts else None, self.rules.with_kept(host)
+            if last and view[path].kind == "dir" and rules.hides(last.path, last.after or last.before):
+                return True
+        return False
 
     def _stays_for_ignored(self, path: str, rules: list[Rules], views: list[View]) -> bool:
         """Whether a user has removed a directory, and it is still there only for what one of two hosts ignores."""
