@@ -337,7 +337,7 @@ class Outcome(Judge):
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
     def _beats_its_replacement(self, act: Act) -> bool:
-        """Whether a write and a concurrent one were each replaced by a file that is older than the other, and is kept."""
+        """Whether two concurrent writes were each replaced by a file that is older than the other, and is kept."""
         copies = [state for path, state in self.record.disks[0].view.items() if is_copy(path)]
 
         def has_lost(write: Act, rival: Act) -> bool:
