@@ -119,7 +119,8 @@ class Undone(Judge):
     def reverted(self, host: Host, lock: Locked, force: bool, began: int, plan: RestorePlan) -> None:
         """The undo of what was done under a lock has ended."""
         own = [act for act in self.record.acts if act.host == lock.host.number and act.time >= lock.asked - _STEADY]
-        within = [act for act in own if lock.granted <= act.time <= lock.given_up]
+        # A restore meanwhile is a deployment of its own.
+        within = [act for act in own if lock.granted <= act.time <= lock.given_up and act in self._by_users]
         doubtful = {act.path for act in own if act.time <= lock.released and act not in within} | lock.open_paths
         for path in self._paths(plan, began):
             acts, now = [act for act in within if act.path == path], self._agreed(path, began)
