@@ -108,18 +108,6 @@ class Exemption(Enum):
         "a private directory is replaced beside a write in it, and a local user may have done so",
         "Otherwise root would hand one user's files to another; the status names the directory.",
     )
-    UNPROVEN_CHOWN = (
-        "the administrator repeats a directory's chown that an old agent made, or merged with its own change of rights",
-        "0.3.0 refuses it too, since a user may have replaced the directory; the status and the upgrade notes say so.",
-    )
-    OLDER_TIMES = (
-        "two hosts replace a file by ones with older times, while their earlier versions are on their way",
-        "The later time wins on each host. Both replacements are conflict copies, which the status names.",
-    )
-    LEFTOVER_TIME = (
-        "an ignored file has changed the time of a deleted directory that stays",
-        "A new version would bring the directory back on all hosts, for a file that they don't have.",
-    )
     IN_THE_WAY = (
         "the administrator removes an excluded or ignored file that is in the way",
         "No agent may delete a file that is not synced; the status names it.",

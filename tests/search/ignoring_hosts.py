@@ -246,8 +246,8 @@ class IgnoringWorld(World):
             parts = ({path: one for path, one in view.items() if not _is_hidden(rules, path, one)} for view in both)
             for path, one, two in changes(*parts):
                 if one and two and one._replace(mtime_ns=two.mtime_ns) == two and self._has_own_time(path, pair, both):
-                    self.excuse_difference(Exemption.LEFTOVER_TIME)
-                elif path not in ignored and not self._stays_for_ignored(path, rules, both):
+                    continue
+                if path not in ignored and not self._stays_for_ignored(path, rules, both):
                     first, second = (host.name for host in pair)
                     return f"{path or '.'} is {one or 'missing'} on {first}, and {two or 'missing'} on {second}"
         return None

@@ -308,6 +308,8 @@ class Outcome(Judge):
             replacers = [list(filter(self._stands, self.record.replacers(act))) for act in acts]
             if is_kept := state.kind == "dir" and self._kept_for_content(path):
                 replacers = [[]] * len(acts)
+            if all(replacers) and any(map(self._beats_its_replacement, acts)):  # the later time wins
+                replacers = [[]] * len(acts)
             doubts = [self._doubt(others) for others in replacers]
             if is_kept and not acts and lingers_for_a_file(self.record, path, state):
                 doubts.append(Exemption.LINGERS)
@@ -324,8 +326,6 @@ class Outcome(Judge):
                 doubts.append(self.by_restriction(path, state) or self.by_restore(path, state))
             if all(replacers) and any(map(self._met_a_reissue, acts)):
                 doubts.append(Exemption.UNINDEXED)
-            if all(replacers) and any(map(self._beats_its_replacement, acts)):
-                doubts.append(Exemption.OLDER_TIMES)
             if any(map(self.record.may_return, acts)):
                 doubts.append(Exemption.SET_BACK)
             if self._was_changed_while_kept(path, state):

@@ -259,10 +259,11 @@ class Access(Judge):
     def _by_seed(self, host: Host, state: State, acts: list[Act], seeded: list[Act]) -> Exemption | None:
         """The exemption for the members' rights, if a joining host was copied from one with changes that they lack."""
         world, since = self.world, self.world.now - _JOINING
-        is_joining = host.joining and (host.joined_at is None or host.joined_at >= since)
+        if not host.joining or (host.joined_at is not None and host.joined_at < since):
+            return None
         unsent = [act for act in seeded if act.host != host.number and not world.was_everywhere(act, since)]
         is_former = any(act.after.rights == state.rights and new.follows(act) for act in acts for new in unsent)
-        return Exemption.NOT_JOINED if is_joining and is_former else None
+        return Exemption.NOT_JOINED if is_former else None
 
     def _by_lost_state(self, state: State, acts: list[Act], current: list[Act]) -> Exemption | None:
         """The exemption for former rights that a host had when its user wrote into the directory, without a history."""

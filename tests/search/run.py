@@ -260,7 +260,7 @@ async def _repeat_unproven_chowns(world: World, statuses: list[Status | None]) -
             involved = [act for act in acts if act is chowns[-1] or act.is_concurrent(chowns[-1])]
             is_unproven = any(world.hosts[act.host].ran(world.scenario.release, act.time) for act in involved)
             if is_unproven and "by hand" in failure.reason:
-                world.excuse_difference(Exemption.UNPROVEN_CHOWN)
+                world.excuse_difference(Exemption.OF_0_2_0 if world.scenario.has_0_2_0 else Exemption.OF_0_3_0)
                 repeated.append(Operation("chown", host.number, failure.path, n=chowns[-1].after.uid))
     for operation in repeated:
         await carry_out(world, operation)
