@@ -164,3 +164,19 @@ def test_a_flood_of_batches_that_form_no_group_is_slowed_down_and_none_is_passed
         world.run(20 * MS)
     settled(world)
     assert not any(host.node.ctx.counters["batches_refused"] for host in world.hosts)
+
+
+def test_versions_of_a_log_form_a_group_although_each_repeats_its_closed_directory() -> None:
+    world = cluster()
+    origin, _, late = world.hosts
+    world.write(origin, b"logs/access", b"")
+    settled(world)
+    commits = []
+    world.observer = lambda host, what: host is late and isinstance(what, Commit) and commits.append(what)
+    late.slow = SECOND
+    world.touch(origin, origin.disk.chmod(b"logs", 0o700))
+    for number in range(10):
+        world.run(50 * MS)
+        world.write(origin, b"logs/access", b"%d" % number)
+    settled(world)
+    assert world.same() and len(commits) <= 3

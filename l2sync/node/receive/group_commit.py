@@ -9,6 +9,8 @@ from collections.abc import Sequence
 
 from l2sync.modtree import Entry, Kind, Order, TreePath
 from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.node.tree.merge_plan import is_news
+from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.transfer import chunk_table
 
 from .incoming_batch import IncomingBatch
@@ -39,11 +41,18 @@ def group_of(first: IncomingBatch, ready: Sequence[IncomingBatch]) -> list[Incom
 
 
 def _has_only_files(batch: IncomingBatch) -> bool:
-    """Whether a batch has only ordinary files, whose order doesn't matter, and none of them is left out."""
+    """Whether a batch brings only ordinary files, whose order doesn't matter, and none of them is left out."""
     if batch.failed or batch.unstaged or batch.standing or batch.has_pointers or batch.was_paused:
         return False
-    are_files = all(entry.kind is Kind.FILE and not entry.link_group for entry in batch.relevant.exceptions)
-    return are_files and True not in batch.relevant.deleted
+    others = (entry for entry in batch.relevant.exceptions if entry.kind is not Kind.FILE or entry.link_group)
+    return True not in batch.relevant.deleted and all(_is_known_directory(batch.shared, entry) for entry in others)
+
+
+def _is_known_directory(shared: SharedTree, entry: Entry) -> bool:
+    """Whether an earlier batch has brought this directory. Each batch repeats the closed ones above its files."""
+    if entry.kind is not Kind.DIR:
+        return False
+    return not is_news(shared.tree.get(entry.path), entry) or shared.pending.find(entry) is not None
 
 
 def absorb(first: IncomingBatch, others: Sequence[IncomingBatch]) -> None:
