@@ -180,3 +180,18 @@ def test_versions_of_a_log_form_a_group_although_each_repeats_its_closed_directo
         world.write(origin, b"logs/access", b"%d" % number)
     settled(world)
     assert world.same() and len(commits) <= 3
+
+
+def test_versions_of_a_log_do_not_queue_up_for_its_lock_in_the_express_lane() -> None:
+    world = cluster()
+    origin, _, late = world.hosts
+    late.slow = SECOND
+    for number in range(20):
+        world.write(origin, b"log", b"x" * LARGE + b"%d" % number)
+        world.run(40 * MS)
+    assert origin.node.outgoing_batches.pending(origin.node.ctx.trees["www"]) == 3  # two batches, and the next version
+    world.write(origin, b"note", b"small")
+    assert world.run(100 * MS, lambda: b"note" in world.hosts[1].disk.files)
+    late.slow = 0
+    settled(world)
+    assert world.same()

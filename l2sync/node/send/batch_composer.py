@@ -164,7 +164,8 @@ class BatchComposer:
             unsent.urgent.intersection_update([path for path in unsent.urgent if path in unsent.named])
         if unsent.urgent and unsent.subtrees:
             unsent.urgent -= {path for path in unsent.urgent if unsent.subtrees.holds(path)}
-        if unsent.urgent and self._has_room(flying, Lane.EXPRESS) and self._would_wait(shared, flying):
+        may_overtake = unsent.urgent and self._has_room(flying, Lane.EXPRESS) and self._would_wait(shared, flying)
+        if may_overtake and _overtaking(shared, flying):
             return Lane.EXPRESS
         if unsent.pointers:
             if not unsent.pointers.group and self._may_group(shared) and self._ripe(shared, now):
@@ -204,8 +205,8 @@ class BatchComposer:
 
     def _choose_express(self, shared: SharedTree) -> tuple[list[Entry], bool]:
         """Take the urgent changes, with the directories above them that receivers may still lack."""
-        unsent, paths = shared.unsent, set(shared.unsent.urgent)
-        unsent.urgent.clear()
+        unsent, paths = shared.unsent, _overtaking(shared, self._uncommitted(shared))
+        unsent.urgent -= paths
         above = directories_above(paths)
         batches = (batch for batch in self._batches.values() if batch.shared is shared)
         paths.update(*(above.intersection(batch.entries.paths) for batch in batches))
@@ -412,6 +413,12 @@ class BatchComposer:
             return True  # without the whole entry, that peer could not number the chunks of the batch's other files
         flying = (batch for batch in self._batches.values() if batch.shared is shared and batch.lacking())
         return any(path in batch.entries.paths for batch in flying)
+
+
+def _overtaking(shared: SharedTree, flying: Iterable[OutgoingBatch]) -> set[TreePath]:
+    """The urgent paths of which no older version waits for its lock. Another would only lengthen that queue."""
+    waiting = (batch.entries.paths for batch in flying if not batch.locked and len(batch.entries) <= MAX_URGENT)
+    return shared.unsent.urgent.difference(*waiting)
 
 
 def _last_part(shared: SharedTree) -> NextBatch:
