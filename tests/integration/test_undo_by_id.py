@@ -172,6 +172,12 @@ def test_a_path_that_was_changed_since_is_named_and_left_unless_forced(shop):
     assert {path: value for path, value in shop.state().items() if path[0] != "f"} == good
 
 
+def test_only_what_is_back_under_another_name_counts_as_moved(shop):
+    shop.run("mkdir d; echo a > d/a; echo old > old; ln -s old current")
+    shop.deploy("echo newer > new; ln -sfn new current; rm old; mv d e")
+    assert shop.deployments(1)[-1]["counts"] == {"added": 1, "changed": 1, "deleted": 1, "moved": 2}
+
+
 def test_no_link_is_left_dangling_unless_forced(shop):
     shop.run(RELEASES)
     copy = shop.deploy("cp -r releases/42 releases/43")

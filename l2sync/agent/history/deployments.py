@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import posixpath
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import takewhile
+from operator import attrgetter
 
 from l2sync.modtree import ROOT, Kind, TreePath, covers, directories_above, names_in, parent
 from l2sync.modtree.codec import KIND_AT
@@ -18,7 +19,7 @@ from l2sync.store.index.undo_log import After, Snapshot, existed
 
 from .grouping import LOOKBACK_MS, grouped
 from .past import Past, entry_of
-from .work import Work
+from .work import Change, Work, head_of
 
 _WINDOWS_MS = (3_600_000, 30 * 3_600_000)
 """How far back a search looks at first, and next. Then it reads the whole log."""
@@ -68,7 +69,7 @@ class DeploymentLog:
         if not changes:
             return None
         kinds = Counter(change.after if existed(change.before) else None for change in changes.values())
-        moved = min(kinds[After.MOVED_AWAY], kinds[None])
+        moved = _count_moves(changes.values()) if kinds[After.MOVED_AWAY] else 0
         deleted = kinds[After.DELETED] + kinds[After.MOVED_AWAY] - moved
         counts = {"added": kinds[None] - moved, "changed": kinds[After.ALIVE], "deleted": deleted, "moved": moved}
         paths = sorted(changes)
@@ -121,6 +122,16 @@ class DeploymentLog:
         past.images |= {path: self._snapshot.image(path) for path in sorted(above - past.images.keys())}
         past.results |= {path: self._snapshot.image(path) for path in sorted(changes.keys() - past.results.keys())}
         return past
+
+
+def _count_moves(changes: Collection[Change]) -> int:
+    """How many removed paths are back under a new name. A deletion that follows a link is marked as moved, too."""
+    gone = [head_of(change.before) for change in changes if change.after == After.MOVED_AWAY]
+    added = [change.head for change in changes if not existed(change.before)]
+    if not all(head.counter for head in added):  # rows of 0.3.0 have no heads
+        return min(len(gone), len(added))
+    likeness = attrgetter("kind", "size", "mtime_s", "mtime_ns")
+    return (Counter(map(likeness, filter(None, gone))) & Counter(map(likeness, added))).total()
 
 
 def _is_directory(image: bytes) -> bool:
