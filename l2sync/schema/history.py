@@ -38,8 +38,8 @@ class Deployment(msgspec.Struct, frozen=True):
     them all. These three cover only the path that was asked for; ``total`` counts all of its changes.
 
     ``user``: the writer, as far as owners tell. ``kind``: "logs" if it has only added lines to log files.
-    ``undoes``: the id that an undo has reverted. ``unfinished``: a lock
-    that is still held, or a restore that runs or was interrupted.
+    ``undoes``: the id that an undo has reverted. ``unfinished``: a lock that is still held, or a restore that runs or
+    was interrupted. ``partial``: an undo or restore that has left some of its paths.
     """
 
     tree: str
@@ -58,6 +58,7 @@ class Deployment(msgspec.Struct, frozen=True):
     undoes: str = ""
     unfinished: bool = False
     total: int = 0
+    partial: bool = False
 
 
 class UndoQuery(msgspec.Struct, frozen=True, tag="undo", tag_field="request"):

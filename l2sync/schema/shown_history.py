@@ -17,7 +17,7 @@ class ShownDeployment(msgspec.Struct, frozen=True):
 
     ``directory``: the deepest one that has them all. ``counts``: by kind of change. ``paths``: the first few.
     ``total``: all of its changes, also outside of the path that was asked for. ``undoes``: the id that an undo has
-    reverted. ``unfinished``: it runs, or was interrupted.
+    reverted. ``unfinished``: it runs, or was interrupted. ``partial``: an undo or restore has left some paths.
     """
 
     tree: str
@@ -35,6 +35,7 @@ class ShownDeployment(msgspec.Struct, frozen=True):
     undoes: str
     unfinished: bool
     total: int
+    partial: bool
 
 
 class ShownStep(msgspec.Struct, frozen=True):

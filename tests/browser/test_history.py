@@ -58,7 +58,7 @@ def test_uploads_hide_no_deployment_and_each_kind_is_marked(agent: ScriptedAgent
     upload = replace(first, user="www-data", directory=b"uploads/2027", paths=(b"uploads/2027/a.pdf",))
     deployments = [
         replace(first, id="aaaaaa", kind="lock", label="release <b>43"),
-        replace(first, id="bbbbbb", kind="undo", undoes="aaaaaa"),
+        replace(first, id="bbbbbb", kind="undo", undoes="aaaaaa", partial=True),
         replace(first, id="cccccc", kind="restore", label="to 14:05", unfinished=True),
         *(replace(upload, id=f"u{number:05}") for number in range(200)),
     ]
@@ -71,7 +71,7 @@ def test_uploads_hide_no_deployment_and_each_kind_is_marked(agent: ScriptedAgent
     rows = tab.get_by_role("region", name="History").get_by_role("listitem")
     expect(rows).to_have_count(7)
     marks = ["197 earlier deployments by www-data@web2", "restore to 14:05 interrupted", "undo of aaaaaa"]
-    expect(rows).to_contain_text([*marks, "root@web2 release <b>43 undone by bbbbbb"])
+    expect(rows).to_contain_text([*marks, "root@web2 release <b>43 partly undone by bbbbbb"])
     check_screen(tab, "busy-history")
     tab.get_by_role("button", name="197 earlier").click()
     expect(rows.last).to_have_text("Show older deployments")

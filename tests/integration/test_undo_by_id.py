@@ -178,6 +178,15 @@ def test_only_what_is_back_under_another_name_counts_as_moved(shop):
     assert shop.deployments(1)[-1]["counts"] == {"added": 1, "changed": 1, "deleted": 1, "moved": 2}
 
 
+def test_an_undo_that_left_a_path_is_listed_as_partial_until_it_is_forced(shop):
+    shop.run("echo 1 | tee a > b")
+    name = shop.deploy("echo 22 | tee a > b")
+    shop.run("echo 333 > b", host=1)
+    for options, code, words in ((), 1, "partly undone"), (("--force",), 0, "undone"):
+        undo = json.loads(shop.undo(name, "--yes", "--json", *options, code=code).stdout)["deployment"]
+        assert f"({words} by {undo})" in shop.agents[2].ask("undo").stdout
+
+
 def test_no_link_is_left_dangling_unless_forced(shop):
     shop.run(RELEASES)
     copy = shop.deploy("cp -r releases/42 releases/43")

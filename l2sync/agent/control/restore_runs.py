@@ -184,7 +184,8 @@ class RestoreRuns:
                 if mark.replicas:
                     self._marks.abandon(tree, mark)
                 raise
-            await self._marks.end(tree, mark)
+            is_partial = any(step.error and not step.is_minor for step in plan.steps.values())
+            await self._marks.end(tree, replace(mark, is_partial=is_partial))
         if not purpose.is_automatic or all(step.changed_since for step in plan.steps.values() if step.error):
             self._marks.settle(tree, mark)
         return (started, mark.id) if any(not step.is_minor for step in plan.pending()) else (0, "")

@@ -91,6 +91,7 @@ class DeploymentLog:
             label=mark.label,
             undoes=mark.undoes,
             unfinished=mark.last is None,
+            partial=mark.is_partial,
             total=sum(counts.values()) + len(lasting) - len(changes),
         )
 

@@ -37,7 +37,7 @@ def list_deployments(query: DeploymentsQuery, last: int | None, as_json: bool, s
         if as_json:
             say_json(msgspec.json.encode(shown_deployment(deployment)))
         else:
-            say(heading(deployment, width, undone.get((deployment.tree, deployment.id), "")))
+            say(heading(deployment, width, undone.get((deployment.tree, deployment.id))))
     for line in reply.text.splitlines():
         say(f"l2sync: {line}", err=True)
     if not as_json and last != 0:
@@ -45,12 +45,12 @@ def list_deployments(query: DeploymentsQuery, last: int | None, as_json: bool, s
         say(f"to revert one: l2sync undo ID{more}" if found else "no deployments are known", err=True)
 
 
-def _undone(found: Sequence[Deployment]) -> dict[tuple[str, str], str]:
+def _undone(found: Sequence[Deployment]) -> dict[tuple[str, str], Deployment]:
     """By tree and id: the undo that has reverted a deployment, unless that was undone in turn."""
-    undone = dict[tuple[str, str], str]()
+    undone = dict[tuple[str, str], Deployment]()
     for deployment in reversed(found):
         if deployment.undoes and (deployment.tree, deployment.id) not in undone:
-            undone.setdefault((deployment.tree, deployment.undoes), deployment.id)
+            undone.setdefault((deployment.tree, deployment.undoes), deployment)
     return undone
 
 
@@ -87,8 +87,8 @@ def _may_have(deployment: Deployment, change: ChangeRecord) -> bool:
     return change.at_ms <= deployment.last_ms and (top in (b"", change.path) or change.path.startswith(top + b"/"))
 
 
-def heading(deployment: Deployment, width: int = 0, undone_by: str = "") -> str:
-    """A deployment in one line. ``width``: that of the column of writers."""
+def heading(deployment: Deployment, width: int = 0, undo: Deployment | None = None) -> str:
+    """A deployment in one line. ``width``: that of the column of writers. ``undo``: what has reverted it."""
     counts = ", ".join(f"{number:,} {what}" for what, number in deployment.counts.items() if number)
     if deployment.total > sum(deployment.counts.values()):
         counts += f" (of {deployment.total:,} changes in all)"
@@ -96,7 +96,8 @@ def heading(deployment: Deployment, width: int = 0, undone_by: str = "") -> str:
     where = f"{deployment.tree}:{name_of(_top(deployment)) or '/'}"
     label = deployment.label if deployment.kind == "restore" or not deployment.label else f'"{deployment.label}"'
     kind = {"undo": f"undo of {deployment.undoes}", "restore": "restore", "logs": "log lines"}.get(deployment.kind, "")
-    state = "(unfinished)" if deployment.unfinished else undone_by and f"(undone by {undone_by})"
+    undone = f"({'partly ' * (undo.partial or undo.unfinished)}undone by {undo.id})" if undo else ""
+    state = "(unfinished)" if deployment.unfinished else undone
     notes = " ".join(filter(None, (kind, label, state)))
     return "  ".join(filter(None, (deployment.id, when, _writer(deployment).ljust(width), where, counts, notes)))
 

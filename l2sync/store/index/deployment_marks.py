@@ -30,7 +30,7 @@ class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
     empty. ``at_ms``: its start, by its host's clock.
 
     A lock has its ``paths`` and their ``owners``. A restore has the ``replicas`` of its writes, and the ``command``
-    that repeats it.
+    that repeats it; ``is_partial``: it has left some of its paths.
     """
 
     id: str
@@ -46,6 +46,7 @@ class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
     replicas: tuple[int, ...] = ()
     command: str = ""
     undoes: str = ""
+    is_partial: bool = False
 
 
 _decode = msgspec.msgpack.Decoder(Mark).decode

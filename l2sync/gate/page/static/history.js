@@ -77,17 +77,17 @@ function seriesRow(key, alike) {
   return h("li", { key }, h("button", { act: () => update({ openSeries: [...state.openSeries, key] }), class: "quiet" }, text));
 }
 
-/** The id of the undo that has reverted each deployment, unless that undo was undone in turn. */
+/** The undo that has reverted each deployment, unless that undo was undone in turn. */
 function undoneBy(deployments) {
   const undone = new Map();
   for (const deployment of deployments) {
     const reverted = keyOf({ tree: deployment.tree, id: deployment.undoes });
-    if (deployment.undoes && !undone.has(keyOf(deployment)) && !undone.has(reverted)) undone.set(reverted, deployment.id);
+    if (deployment.undoes && !undone.has(keyOf(deployment)) && !undone.has(reverted)) undone.set(reverted, deployment);
   }
   return undone;
 }
 
-function row(deployment, undoId) {
+function row(deployment, undo) {
   const { id, tree, counts } = deployment;
   const at = deployment.first_ms / 1000;
   const paths = deployment.paths.slice(0, MAX_PATHS);
@@ -99,7 +99,7 @@ function row(deployment, undoId) {
     h(
       "div",
       { class: "summary" },
-      h("p", { class: "facts" }, h("code", {}, id), " ", h("time", { title: dateTime(at) }, exactMoment(at)), " ", h("strong", {}, writerOf(deployment)), tags(deployment, undoId)),
+      h("p", { class: "facts" }, h("code", {}, id), " ", h("time", { title: dateTime(at) }, exactMoment(at)), " ", h("strong", {}, writerOf(deployment)), tags(deployment, undo)),
       h("p", { class: "facts" }, h("code", {}, `${tree}:`, h("bdi", {}, deployment.directory || "/")), " ", KINDS.map((what) => counts[what] > 0 && h("span", { class: `kind ${what}` }, count(counts[what], what, what), " "))),
       h("p", { class: "facts" }, paths.map((path) => h("bdi", {}, path || "/", " ")), rest > 0 && `and ${count(rest, "more", "more")}`),
     ),
@@ -113,13 +113,13 @@ function row(deployment, undoId) {
   );
 }
 
-function tags({ kind, label, undoes, unfinished }, undoId) {
+function tags({ kind, label, undoes, unfinished }, undo) {
   const tag = (tone, text) => [" ", h("span", { class: `tag ${tone}` }, text)];
   return [
     kind === "undo" && tag("busy", `undo of ${undoes}`),
     kind === "restore" && tag("busy", `restore ${label}`.trim()),
     label && kind !== "restore" && [" ", h("q", {}, h("bdi", {}, label))],
-    undoId && tag("wait", `undone by ${undoId}`),
+    undo && tag("wait", `${undo.partial || undo.unfinished ? "partly " : ""}undone by ${undo.id}`),
     unfinished && tag("warn", kind === "lock" ? "lock still held" : "interrupted, or still running"),
   ];
 }
