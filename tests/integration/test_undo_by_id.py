@@ -187,6 +187,19 @@ def test_an_undo_that_left_a_path_is_listed_as_partial_until_it_is_forced(shop):
         assert f"({words} by {undo})" in shop.agents[2].ask("undo").stdout
 
 
+def test_an_undo_says_that_it_waits_for_the_lock_of_another_host(shop, tmp_path):
+    shop.run("echo 1 > a")
+    good, name, other = shop.state(), shop.deploy("echo 22 > a"), shop.agents[1]
+    words = "lock", f"www:{shop.name}", "--socket", str(other.socket), "--", "sh", "-c", "touch held; cat"
+    with subprocess.Popen(other.command(*words), cwd=tmp_path, stdin=subprocess.PIPE):
+        assert wait((tmp_path / "held").exists)
+        done = shop.agents[0].ask("undo", name, "--yes")
+        assert done.returncode == 0 and f"web1 has locked www:{shop.name}/a: the other hosts get" in done.stderr
+        assert (other.tree / shop.name / "a").read_text() == "22\n"
+    shop.flush(0)
+    assert shop.state() == good
+
+
 def test_no_link_is_left_dangling_unless_forced(shop):
     shop.run(RELEASES)
     copy = shop.deploy("cp -r releases/42 releases/43")

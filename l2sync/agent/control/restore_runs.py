@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import sqlite3
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -27,7 +27,7 @@ from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.base.display_path import display_path
 from l2sync.base.error_text import reason_of
-from l2sync.modtree import ROOT, Kind, TreePath, directories_above, original_path, parent
+from l2sync.modtree import ROOT, Kind, TreePath, covers, directories_above, original_path, parent
 from l2sync.modtree.exclude_rules import ExcludeRules, exclude_faults
 from l2sync.node.api.requests import IssueRestoreRequest
 from l2sync.node.convergence.restore_commits import obstacle
@@ -158,11 +158,21 @@ class RestoreRuns:
             raise Refusal("failed", f"nothing was restored: {reason_of(error)}") from None
         steps = await trio.to_thread.run_sync(report, plan)
         notes += cluster.warnings() if any(step.error and not step.changed_since for step in steps) else []
-        notes += undo_warnings(plan, executor.store.options)
+        notes += [*undo_warnings(plan, executor.store.options), *self._lock_warnings(tree, plan)]
         if executor.store.ignore_rules.exclude:
             notes.append(f"excluded paths stay as they are, because {_PARTIAL}")
         done = RestorePlan(tree, selection.top, past.at_ms / 1000, digest, steps, tuple(notes), not dry_run)
         return replace(done, started=started / 1000, node=cluster.own_name, deployment=name)
+
+    def _lock_warnings(self, tree: str, plan: Plan) -> Iterator[str]:
+        """A sentence for each lock of another host's user that keeps changed paths from being sent."""
+        ctx, name_tag = self._driver.node.ctx, self._driver.node.trees[tree].name_tag
+        for lock in ctx.cluster.lock_manager.users(name_tag):
+            paths = (step.path for step in plan.pending() if not step.is_minor)
+            locked = (path for path in paths if any(covers(TreePath(top), path) for top in lock.paths))
+            if lock.session != ctx.cluster.session and (path := next(locked, None)) is not None:
+                what = f"{ctx.holder(lock)} has locked {tree}:{display_path(path)}"
+                yield f"{what}: the other hosts get this change only when that `l2sync lock` ends"
 
     async def _apply(self, tree: str, restore: Restore, plan: Plan, purpose: Purpose) -> tuple[int, str]:
         """Returns the time of the start (ms) and the id of the deployment; 0 and "" if nothing has changed."""
