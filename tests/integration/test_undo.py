@@ -188,7 +188,7 @@ def test_a_directory_is_not_opened_around_a_file_that_stays(site):
     site.run("chmod 700 d e")
     site.run("echo secret > d/f; echo secret > e/f")
     site.lose_versions("d")
-    assert "d/: something in it could not be restored" in site.restore(before, code=1).stderr
+    assert f"d/: it contains {site.name}/d/f, which could not" in site.restore(before, code=1).stderr
     assert [site.state()[path][2][0] for path in ("d", "e", "e/f")] == ["0o40700", "0o40755", "0o100644"]
 
 

@@ -240,7 +240,7 @@ class Plan:
     def _blocked(self, steps: Iterable[Step]) -> Iterator[tuple[Step, str]]:
         if not (failed := [step for step in self.steps.values() if step.error and not step.is_minor]):
             return
-        around = directories_above(step.path for step in failed)
+        around = {above: step.path for step in failed for above in ancestors(step.path)}
         missing = {step.path for step in failed if step.action == "create"}
         incomplete = missing | directories_above(missing)
         unmade = {step.path for step in failed if step.phase is Phase.DIRECTORIES and step.action != "attributes"}
@@ -251,7 +251,7 @@ class Plan:
         for step in steps:
             wanted = step.wanted
             if step.phase >= Phase.DELETIONS and step.path in around:
-                yield step, "something in it could not be restored"
+                yield step, f"it contains {display_path(around[step.path])}, which could not be restored"
             elif wanted is None and renamed is not None:
                 yield step, f"it may be the new name of {renamed}, which could not be restored"
             elif wanted is None and in_use and not in_use.isdisjoint((step.path, *ancestors(step.path))):
