@@ -25,7 +25,7 @@ def test_the_first_paths_are_named_and_lead_to_what_each_host_has(cluster: Clust
         item = tab.get_by_role("region", name="Needs you").get_by_role("listitem").filter(has_text="differs from web1")
         expect(item.get_by_role("link")).to_have_text([SHOWN, "index.html", "page0.html", "page1.html", "page2.html"])
         expect(item).to_contain_text("index.html other content on web1")
-        expect(item.get_by_text("web1: paused for maintenance")).to_have_count(1)
+        expect(item.get_by_text("web1: paused on web1 for maintenance")).to_have_count(1)
         expect(item).to_contain_text("To list all paths: l2sync diff www")
         check_screen(tab, "differences")
 

@@ -49,7 +49,7 @@ def test_a_lasting_difference_is_listed_named_and_mailed(cluster: Make) -> None:
     (a.tree / os.fsdecode(b"odd\n\xff")).write_text("new")
     listed = a.ask("diff")
     assert listed.returncode == 1 and listed.stdout.splitlines() == [
-        "web1: paused for maintenance; `l2sync resume www` ends the pause",
+        "web1: paused on web1 for maintenance; `l2sync resume www` there ends the pause",
         "  other content on web1  www:42/index.php",
         r"  missing on web1        www:odd\n\xff",
         "  other rights on web1   www:private",
@@ -91,6 +91,6 @@ def test_a_host_of_an_earlier_release_is_named(cluster: Make, tmp_path: Path, re
     made.settle()
     listed = new.ask("diff")
     assert (listed.returncode, listed.stdout) == (3, "")
-    assert re.fullmatch(r"l2sync: www: not compared with web1: .*upgrade it; .* the same tree\n", listed.stderr)
+    assert re.fullmatch(r"l2sync: www: not compared with web1: .*upgrade it; .* is the same\n", listed.stderr)
     refused = old.ask("diff")
     assert refused.returncode == 3 and "the running agent is too old" in refused.stderr

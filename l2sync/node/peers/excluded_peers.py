@@ -100,10 +100,15 @@ def refusal(ctx: Context, peer: int, tag: int) -> str | None:
     if (shared := ctx.by_tag.get(tag)) is not None:
         if known is not None and known.trees and not can_compare_parts(known, shared):
             return _mismatch(ctx, known, shared, shared.setup.options)
-        until = shared.holds.paused_until
-        return None if until is None else pause_text(shared.name, until, ctx.name)
+        return pause_reason(ctx, shared)
     shared = ctx.by_name_tag(tag)
     return None if shared is None or known is None else _mismatch(ctx, known, shared, TreeOption(0))
+
+
+def pause_reason(ctx: Context, shared: SharedTree) -> str | None:
+    """A user's pause of a tree here, in words for a reader on any host; None if there is none."""
+    until = shared.holds.paused_until
+    return None if until is None else pause_text(shared.name, until, ctx.name)
 
 
 def decline(ctx: Context, peer: int, batch: int, message: Entries, reason: str, now: int) -> None:

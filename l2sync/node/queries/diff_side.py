@@ -23,6 +23,7 @@ from l2sync.modtree.entry import OWNER_NAMES
 from l2sync.modtree.rights_version import CAPABILITY, rights
 from l2sync.modtree.tree import FEW
 from l2sync.node.base.context import Context
+from l2sync.node.peers.excluded_peers import pause_reason
 from l2sync.node.receive.incoming_batches import IncomingBatches
 from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.local_only import face
@@ -168,7 +169,7 @@ class DiffSide:
     def unscanned(self) -> str:
         """Why the disk may have changes that this host doesn't know of; empty if it can't."""
         shared = self._shared
-        if (paused := shared.paused) is not None:
+        if (paused := pause_reason(self._ctx, shared) or shared.paused) is not None:
             return paused if paused.startswith(("paused", "held")) else f"paused: {paused}"
         return "the tree is being scanned" if not shared.scanned or shared.found else self._unscanned.summary
 

@@ -10,6 +10,7 @@ from l2sync.frames import MOST_BELOW, MOST_NOTES, Below, Note, Remark, TreeOptio
 from l2sync.modtree import Entry, Kind, TreePath, covers, names_in, owner_text
 from l2sync.node.api import DiskLook, Explained
 from l2sync.node.base.context import Context
+from l2sync.node.peers.excluded_peers import pause_reason
 from l2sync.node.receive.incoming_batches import IncomingBatches
 from l2sync.node.send.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.path_failures import FailedPath
@@ -40,7 +41,7 @@ class PathState:
         if shared.setup.options & TreeOption.OWNERS_BY_NAME and (entry := shared.tree.get(path)) is not None:
             yield Remark(Note.OWNER, owner_text(entry))
         if shared.paused is not None:
-            yield Remark(Note.PAUSED, shared.paused)
+            yield Remark(Note.PAUSED, pause_reason(self.ctx, shared) or shared.paused)
         elif not shared.scanned:
             yield Remark(Note.SCANNING, "")
         if path in shared.local_only.known:
