@@ -72,11 +72,11 @@ class DiskHistory:
         return False
 
     def _keeps_old_names(self, last: int) -> bool:
-        """Whether enough of the names of each state of about a minute ago have stood ever since."""
-        time = self._moments[last].time - MINUTE
+        """Whether enough of the names of each state of about a minute ago have stood until the agent's judgement."""
+        time, judged = self._moments[last].time - MINUTE, self._index(self._moments[last].time + 2 * self._lag)
         latest = max(time + REST, self._moments[0].time + self._lag)  # all that the first scan finds is old
         for first in range(self._index(time - self._lag), min(last, self._index(latest)) + 1):
-            old, *later = (moment.entries for moment in self._moments[first : last + 1])
+            old, *later = (moment.entries for moment in self._moments[first : judged + 1])
             missing = len(old) - len(set(old).intersection(*later))
             if min(map(len, (old, *later))) < self._least or missing * 100 > self._percent * len(old):
                 return False

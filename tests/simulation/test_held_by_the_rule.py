@@ -51,3 +51,8 @@ def scenario(seed: int) -> Scenario:
 def test_a_deletion_is_held_if_the_manual_says_so_and_only_then(seed: int) -> None:
     for outcome in (run(scenario(number)) for number in range(seed, seed + 10)):
         assert outcome.fault is None, "\n".join([*outcome.history, f"seed {outcome.scenario.seed}"])
+
+
+def test_new_files_count_if_a_peer_renames_the_old_ones_before_the_judgement() -> None:
+    outcome = run(scenario(271828196))
+    assert outcome.fault is None and any("deletion_waits" in line for line in outcome.history)
