@@ -1,4 +1,4 @@
-"""A thread that does one tree's disk work, in order, while trio's loop goes on (decision 7)."""
+"""A thread that does one tree's disk work, in order, while trio's loop goes on (decision 145)."""
 
 from __future__ import annotations
 
