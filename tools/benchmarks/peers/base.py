@@ -20,7 +20,7 @@ from l2sync.cli.demo.lab import Host, Lab
 SENDER, RECEIVER = "sender", "receiver"
 COPYING = frozenset(
     {"big", "tree", "edits", "source", "source-tmpfs", "delta", "rename", "slow", "loss", "receivers", "fair", "cp"}
-    | {"wide", "share", "commands", "untar"}
+    | {"wide", "share", "commands", "untar", "release"}
 )
 """What a tool can do that is started for each copy."""
 WATCHING = COPYING | {"latency", "settle0"}

@@ -12,7 +12,7 @@ from benchmarks.scenarios.idle import IDLE, MILLION
 from benchmarks.scenarios.killed import KILLED
 from benchmarks.scenarios.latency import LATENCY, SETTLE0
 from benchmarks.scenarios.replay import REPLAY
-from benchmarks.scenarios.source import COMMANDS, SOURCE, SOURCE_TMPFS, UNTAR
+from benchmarks.scenarios.source import COMMANDS, RELEASE, SOURCE, SOURCE_TMPFS, UNTAR
 from benchmarks.scenarios.storm import STORM
 from benchmarks.scenarios.sweeps import LOSS, RECEIVERS, SLOW
 from benchmarks.scenarios.undo import UNDO
@@ -25,6 +25,7 @@ _ALL = (
     EDITS,
     SOURCE,
     SOURCE_TMPFS,
+    RELEASE,
     COMMANDS,
     UNTAR,
     UNDO,

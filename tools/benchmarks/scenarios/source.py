@@ -38,7 +38,7 @@ def _directories(sizes: Sizes) -> Sequence[str]:
     return _DIRECTORIES[: max(1, round(len(_DIRECTORIES) * sizes.source_share))]
 
 
-def _deploy(stage: Stage, scenario: str, release: str, label: str) -> Result:
+def _deploy(stage: Stage, scenario: str, release: str, label: str, durable: bool = True) -> Result:
     """A directory with a copy of the source is moved into the tree."""
     result, prepared = stage.result(scenario, label), stage.peer.folder / "prepared"
     (prepared / release).mkdir(parents=True)
@@ -47,7 +47,7 @@ def _deploy(stage: Stage, scenario: str, release: str, label: str) -> Result:
     sizes = [path.stat().st_size for path in prepared.rglob("*") if path.is_file() and not path.is_symlink()]
     result.payload = sum(sizes)
     stage.touch_memory(_SPACE)
-    stage.measure(result, lambda: move_into(prepared, stage.peer.source), prepared=prepared, durable=True)
+    stage.measure(result, lambda: move_into(prepared, stage.peer.source), prepared=prepared, durable=durable)
     result.figures |= {
         "sender_us_per_file": result.cpu_sender / len(sizes) * 1e6,
         "receiver_us_per_file": result.cpu_worst_receiver / len(sizes) * 1e6,
@@ -84,6 +84,19 @@ def _in_memory(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
         yield _deploy(stage, "source-tmpfs", "release-1", "")
 
 
+def _release(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
+    """Both times end when the new paths are visible. Unlike `sync`, that also tells when a watching tool is done."""
+    with bench.stage(kind, bench.conditions(rate=RATE), before=as_after_init) as stage:
+        yield _deploy(stage, "release", "release-1", "new", durable=False)
+        old, expected = stage.peer.source / "release-1", stage.peer.folder / "expected"
+        expected.mkdir()
+        subprocess.run(["cp", "-a", old, expected / "moved"], check=True)
+        stage.touch_memory(_SPACE)
+        result = stage.result("release", "renamed")
+        stage.measure(result, lambda: old.rename(old.with_name("moved")), prepared=expected)
+        yield result
+
+
 def _without_guard(peer: Peer) -> None:
     as_after_init(peer)
     if isinstance(peer, L2sync):
@@ -111,8 +124,13 @@ def _space(sizes: Sizes, receivers: int) -> int:
     return _SPACE * (receivers + 2)
 
 
+def _space_of_two(sizes: Sizes, receivers: int) -> int:
+    return 2 * _space(sizes, receivers)
+
+
 _ABOUT = "25,000 files of Debian's Linux source"
 SOURCE = Scenario("source", f"{_ABOUT} on a disk, then an equal copy, at 1 Gbit/s", lambda *_: 0, play=_on_disk)
 SOURCE_TMPFS = Scenario("source-tmpfs", f"{_ABOUT} in memory, at 1 Gbit/s", _space, play=_in_memory)
+RELEASE = Scenario("release", f"{_ABOUT} in memory, then renamed, until visible", _space_of_two, play=_release)
 COMMANDS = Scenario("commands", f"{_ABOUT}, then mv, chown -R, chmod -R and rm -rf", lambda *_: 0, play=_commands)
 UNTAR = Scenario("untar", f"{_ABOUT}, written into the tree by tar x", lambda *_: 0, play=_extracted)
