@@ -55,7 +55,8 @@ class OrderJudge:
         can_send = ctx.acquainted() and shared.scanned and shared.paused is None and any(ctx.sharing(shared))
         if lane_is_full or not can_send or ctx.cluster.id == NOID or ctx.cluster.lock_manager.users(shared.name_tag):
             return
-        changed = {path for _, path, _ in new}
+        # A new batch would get no lock before an earlier one with the same path, which waits for that itself.
+        changed = {path for _, path, _ in new}.difference(*(one.entries.paths for one in flying if not one.locked))
         for entry in (one for one in event.observations if one.path in changed):
             small = entry.kind is Kind.FILE and entry.size <= SMALL and not shared.tree.has_children(entry.path)
             if small and shared.unsent.named.get(entry.path) and not shared.unsent.subtrees.holds(entry.path):
