@@ -55,6 +55,22 @@ def test_five_bytes_overtake_a_transfer(load: str, writer: int) -> None:
     assert len(contents(world.hosts[1])) <= LOADS[load][0] + 1, "the transfer is still under way"
 
 
+@pytest.mark.slow
+def test_a_version_that_follows_one_without_a_lock_overtakes_the_transfer_too() -> None:
+    world = two_hosts()
+    origin, other = world.hosts
+    begin_transfer(world, *LOADS["many files"])
+    world.run(200 * MS)
+    world.segment.partition([other.port])
+    for content in (b"first", b"second"):
+        world.write(origin, b"media/note", content)
+        world.run(10 * MS)
+    assert b"media/note" in origin.node.trees["www"].unsent.urgent
+    world.segment.heal()
+    assert world.run(SECOND, lambda: contents(other).get(b"media/note") == b"second")
+    assert len(contents(other)) < 450, "the transfer is still under way"
+
+
 @pytest.mark.deep
 def test_the_transfer_loses_little_to_small_changes() -> None:
     def transfer_takes(changes: int) -> int:
