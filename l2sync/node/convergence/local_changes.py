@@ -182,7 +182,7 @@ class LocalChanges(Component):
             self.ctx.emit(Rescan(shared.name, tuple(below) if len(below) < _VERSIONS_AT_ONCE else None))
 
     def _come_back(self, shared: SharedTree, event: Observed, now: int) -> Observed:
-        """Files that vanished while no agent ran are not deleted: they come back from other nodes (decision 73)."""
+        """Files that vanished while ignored or unreadable come back from other nodes (decision 73)."""
         gone = {seen.path: seen for seen in event.observations if seen.path in event.unwatched}
         known = ((seen, shared.tree.get(path)) for path, seen in gone.items())
         made = tuple(unversioned(seen, old) for seen, old in known if old is not None)
