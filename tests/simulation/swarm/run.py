@@ -94,6 +94,7 @@ def _live(world: World, users: Users) -> None:
     world.run(CLEANING)
     if not _batches_ended(world):  # a late batch is kept for a while for a receiver that was left behind
         world.run(30 * SECOND, lambda: _batches_ended(world))
+    world.run(SECOND, lambda: not any(host.node.cluster.messenger.tracker.by_serial for host in world.running()))
     if not world.in_sync():
         raise Violation("not for long: " + "; ".join(_reasons(world)))
     judge(world)
