@@ -32,7 +32,7 @@ class Observed:
     number: int = 0
     """The number of the `Rescan` that this answers. That scan began after all disk work asked for before."""
     unwatched: frozenset[TreePath] = frozenset()
-    """Paths that vanished while they were ignored or unreadable. They don't count as deleted by a user (decision 73)."""
+    """Paths that vanished while ignored or unreadable. They don't count as deleted by a user (decision 73)."""
     renamed: frozenset[TreePath] = frozenset()
     """The observed paths that got their name by a rename within the tree, and those below a renamed directory."""
     rewritten: frozenset[TreePath] = frozenset()
