@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -69,6 +69,8 @@ class OpeningCheck:
     """Whether this node may have missed a file and its removal. It needs the tombstone, to pass it on in time."""
     overtaken: dict[TreePath, list[Entry]]
     """The files below the openings that the peer's earlier batches are still to bring, or that are pending."""
+    closings: Mapping[TreePath, list[Entry]]
+    """The stricter versions of the directories that those batches are still to bring. Files in them rely on these."""
     due: int = 0
     """When the next request may be sent."""
     last_reply: int = 0
@@ -183,8 +185,9 @@ class OpeningCheck:
 
     def _showing(self, path: TreePath, mine: Entry | None) -> list[TreePath]:
         """The openings that let a further user get to a path."""
-        above = filter(None, map(self.shared.tree.get, self.openings.keys() & ancestors(path)))
-        directories = (old for old in above if old.kind is Kind.DIR)
+        tops, get = self.openings.keys() & ancestors(path), self.shared.tree.get
+        above = (old for top in tops for old in (get(top), *self.closings.get(top, ())))
+        directories = (old for old in above if old is not None and old.kind is Kind.DIR)
         file = None if mine is None or mine.deleted else mine
         return [old.path for old in directories if shows(old, as_directory(self.openings[old.path]), file)]
 

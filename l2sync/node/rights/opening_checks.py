@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
+from typing import TypeAlias
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
@@ -24,6 +25,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 from .opening_check import OpeningCheck, Verdict
 
+_Closings: TypeAlias = Mapping[TreePath, list[Entry]]
 _RETRY = SECOND
 _REPORT_AFTER = 2 * SECOND
 """A directory that has to stay closed for so long (ns) is listed among the failures."""
@@ -56,16 +58,18 @@ class OpeningChecks(Component):
         checks = self.of(shared)
         listed = news.unpacking_at({path for check in checks for path in check.openings}).exceptions
         by_path = {entry.path: entry for entry in listed if entry.kind in (Kind.DIR, Kind.TOMBSTONE)}
-        found = {entry.path: entry for entry in _openings_among(shared, by_path.values())}
-        unchecked = dict(found)
+        # What opens only a closing to come gets its check at the commit, if it overtakes that. Few do.
+        unchecked = {entry.path: entry for entry in _openings_among(shared, by_path.values(), {})}
+        closings = self._closings_to_come(shared, key, by_path.values()) if checks else {}
+        found = {*unchecked, *closings}
         self.note_entries(shared, key, entries)
         for check in checks:
             for path in sorted(check.openings.keys() & by_path.keys()):
                 checked, entry = check.openings[path], by_path[path]
                 if supersedes(checked, entry):
                     unchecked.pop(path, None)
-                elif path in found and _holds_for(checked, entry):
-                    check.openings[path] = unchecked.pop(path)
+                elif path in found and _holds_for(checked, entry) and not _was_closed_since(shared, checked, closings):
+                    check.openings[path] = unchecked.pop(path, entry)
                 else:  # closed again or opened further, maybe after more was removed
                     del check.openings[path]
         self._begin(shared, key, unchecked, now)
@@ -86,7 +90,8 @@ class OpeningChecks(Component):
         overtaken = dict[TreePath, list[Entry]]()
         for entry in self._files_to_come(shared, key, openings.keys()):
             overtaken.setdefault(entry.path, []).append(entry)
-        self._checks.append(OpeningCheck(shared, peer, key[1], query, openings, now, is_behind, overtaken))
+        closings = self._closings_to_come(shared, key, openings.values())
+        self._checks.append(OpeningCheck(shared, peer, key[1], query, openings, now, is_behind, overtaken, closings))
         self._send_query(self._checks[-1], False, now)
 
     def _files_to_come(self, shared: SharedTree, key: BatchKey, openings: Set[TreePath]) -> Iterator[Entry]:
@@ -97,9 +102,26 @@ class OpeningChecks(Component):
             unpacked = entries.unpacking_at(below).exceptions
             yield from (entry for entry in unpacked if entry.path in below and entry.kind in FILES)
 
+    def _closings_to_come(self, shared: SharedTree, key: BatchKey, entries: Iterable[Entry]) -> _Closings:
+        """See `OpeningCheck.closings`. ``entries``: those of the batch with this key."""
+        directories = {entry.path: entry for entry in entries if entry.kind is Kind.DIR}
+        closings = dict[TreePath, list[Entry]]()
+        for earlier in self._earlier(shared, key) if directories else ():
+            for old in earlier.exceptions:
+                if opens(old, directories.get(old.path)) and is_news(shared.tree.get(old.path), old):
+                    closings.setdefault(old.path, []).append(old)
+        return closings
+
     def verdicts(self, shared: SharedTree, candidates: Sequence[Record], now: int) -> dict[Record, Verdict]:
         """The candidates of a commit that open a directory. Begins a check for those that have none."""
-        opening = set(map(id, _openings_among(shared, [record.entry for record in candidates])))
+        opening = set[int]()
+        for key, some in _by_batch(candidates).items():
+            closings = self._closings_to_come(shared, key, some)
+            for entry in _openings_among(shared, some, closings):
+                opening.add(id(entry))
+                for check in self.of(shared):
+                    if entry.path in check.openings and _was_closed_since(shared, check.openings[entry.path], closings):
+                        del check.openings[entry.path]
         if not (records := [record for record in candidates if id(record.entry) in opening]):
             return {}
         self._begin_lacking(shared, records, now)
@@ -115,13 +137,12 @@ class OpeningChecks(Component):
 
     def _begin_lacking(self, shared: SharedTree, records: Iterable[Record], now: int) -> None:
         checked = {path for check in self.of(shared) for path in check.openings}
-        by_batch = dict[BatchKey, dict[TreePath, Entry]]()
+        lacking = dict[TreePath, Record]()
         for record in records:
             if record.path not in checked:
-                checked.add(record.path)
-                by_batch.setdefault((record.source.session, record.source.batch), {})[record.path] = record.entry
-        for key, openings in by_batch.items():
-            self._begin(shared, key, openings, now)
+                lacking.setdefault(record.path, record)
+        for key, openings in _by_batch(lacking.values()).items():
+            self._begin(shared, key, {entry.path: entry for entry in openings}, now)
 
     def end(self, shared: SharedTree, openings: Iterable[Entry]) -> dict[TreePath, list[TreePath]]:
         """These openings are being committed. The result is for `confine`."""
@@ -196,6 +217,13 @@ class OpeningChecks(Component):
         self._checks = [check for check in self._checks if check.shared is not shared]
 
 
+def _by_batch(records: Iterable[Record]) -> dict[BatchKey, list[Entry]]:
+    entries = dict[BatchKey, list[Entry]]()
+    for record in records:
+        entries.setdefault((record.source.session, record.source.batch), []).append(record.entry)
+    return entries
+
+
 def _is_outdated(check: OpeningCheck, now: int) -> bool:
     if now - check.began >= _MAX_AGE:
         return True
@@ -234,6 +262,12 @@ def _holds_for(checked: Entry, entry: Entry) -> bool:
     return supersedes(checked, entry) or not opens(as_directory(checked), as_directory(entry))
 
 
+def _was_closed_since(shared: SharedTree, checked: Entry, closings: _Closings) -> bool:
+    """Whether a later version stands or is to come. The next opening then needs a new check: more may have gone."""
+    versions = shared.tree.get(checked.path), *closings.get(checked.path, ())
+    return any(other is not None and supersedes(other, checked) for other in versions)
+
+
 def _unknown_to_writer(check: OpeningCheck, opening: Entry) -> list[TreePath]:
     """The topmost paths below an opening that its writer could not know. A partial host's is never deliberate."""
     shared, mine = check.shared, check.shared.tree.get(opening.path)
@@ -249,10 +283,11 @@ def _unknown_to_writer(check: OpeningCheck, opening: Entry) -> list[TreePath]:
     return [*unsent, *shared.parts.hidden_from(check.peer, opening.path)]
 
 
-def _openings_among(shared: SharedTree, entries: Collection[Entry]) -> list[Entry]:
+def _openings_among(shared: SharedTree, entries: Collection[Entry], closings: _Closings) -> list[Entry]:
     """The entries that may open a directory. A tombstone can if the directory has content, since it lingers then."""
     filled = set(shared.tree.with_children([entry.path for entry in entries if entry.deleted]))
-    return [entry for entry in entries if (entry.kind is Kind.DIR or entry.path in filled) and _opens(shared, entry)]
+    directories = (entry for entry in entries if entry.kind is Kind.DIR or entry.path in filled)
+    return [entry for entry in directories if entry.path in closings or _opens(shared, entry)]
 
 
 def _opens(shared: SharedTree, entry: Entry) -> bool:

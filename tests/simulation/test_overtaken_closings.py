@@ -1,0 +1,41 @@
+"""An opening may overtake the closing before it, but shows nothing that was removed between the two."""
+
+import pytest
+
+from l2sync.node.api import Commit, Prepare
+from tests.rig.world import MS, Host
+
+from .test_busy_trees import LARGE
+from .test_world import settled, started
+
+
+@pytest.mark.parametrize("gap_ms", [7, 100])
+@pytest.mark.parametrize("modes", [(), (0o700,), (0o700, 0o755, 0o700)], ids=["new", "once", "twice"])
+@pytest.mark.parametrize("edit", [False, True], ids=["removed", "replaced"])
+def test_a_directory_that_was_closed_for_a_moment_never_shows_what_it_hid(modes, gap_ms, edit) -> None:
+    world = started(2)
+    origin, late = world.hosts
+    world.write(origin, b"d/a" if modes else b"a", b"a")
+    settled(world)
+    free_at, secret = 0, b"S" * LARGE
+
+    def observe(host: Host, what: object) -> None:
+        nonlocal free_at
+        host.slow, files = 0, late.disk.files
+        if host is late and isinstance(what, (Prepare, Commit)):
+            free_at = max(free_at, world.now) + 300 * MS
+            host.slow = free_at - world.now
+        assert b"d/secret" not in files or files[b"d/secret"].data != secret or files[b"d"].mode == 0o700
+
+    world.observer = observe
+    for mode in modes:
+        world.touch(origin, origin.disk.chmod(b"d", mode))
+        world.run((len(modes) > 1) * gap_ms * MS)
+    origin.disk.write(b"d/secret", secret, world.now)
+    world.touch(origin, origin.disk.chmod(b"d", 0o700))
+    world.run(gap_ms * MS)
+    world.write(origin, b"d/secret", b"public") if edit else world.delete(origin, b"d/secret")
+    world.run(gap_ms * MS)
+    world.touch(origin, origin.disk.chmod(b"d", 0o755))
+    settled(world)
+    assert late.disk.files[b"d"].mode == 0o755
