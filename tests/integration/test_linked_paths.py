@@ -98,6 +98,18 @@ def test_a_link_whose_former_target_is_gone_is_restored_with_a_warning(site):
     assert f"{site.name}/releases/42 was deleted since: restore that first" in warning
 
 
+def test_a_deleted_link_whose_target_is_gone_comes_back_with_a_warning(site):
+    before = site.run("mkdir r1; ln -s r1 live")
+    site.run("rm -r live r1")
+    assert "r1 was deleted since: restore that first" in site.restore(before, below="live").stderr
+
+
+def test_a_link_that_a_restore_deletes_is_said_to_be_deleted(site):
+    before = site.run("mkdir r1")
+    site.run("ln -s r1 live")
+    assert "live did not exist at that time, and is deleted; to restore" in site.restore(before, below="live").stderr
+
+
 def test_a_directory_that_is_a_link_now_keeps_its_history(site):
     before = site.run("mkdir html; echo old >html/index.php; echo old >html/gone.php")
     site.run("rm -r html")

@@ -95,8 +95,7 @@ class HistoryRequests:
             raise Refusal("failed", f"no host knows what {tree} was at {when} ({error}): {remedy}") from None
         if path not in past.images and path not in self._driver.node.trees[tree].tree:
             raise Refusal("failed", f"{tree} has no synced path {display_path(path)}, and had none at {when}")
-        lookup = self._driver.node.trees[tree].tree.get
-        links = list(link_warnings(past, lookup(path), lookup))
+        links = list(link_warnings(past, path, self._driver.node.trees[tree].tree.get))
         selection = Selection(path, exclude=exclude_rules(query.exclude, tree, self._roots[tree]))
         words = ["l2sync", "restore", f"{tree}:{display_path(path)}", "--before", f"@{query.before:.3f}"]
         words += ["--log-of", query.log_of or cluster.own_name, *(f"--exclude={word}" for word in query.exclude)]

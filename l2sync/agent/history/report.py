@@ -73,12 +73,14 @@ def scope_warnings(past: Past, own_name: str) -> Iterator[str]:
         yield "changes came less than a second before that time, and stay: see l2sync log --deployments"
 
 
-def link_warnings(past: Past, top: Entry | None, lookup: Callable[[TreePath], Entry | None]) -> Iterator[str]:
-    """Sentences on what is left, if the path to restore is a symbolic link. ``top``: its entry before the restore."""
-    if top is None or top.kind is not Kind.LINK:
-        return
-    image = past.images.get(top.path, UNKNOWN)
-    if (link := entry_of(image) if image != UNKNOWN and existed(image) else top).kind is not Kind.LINK:
+def link_warnings(past: Past, path: TreePath, lookup: Callable[[TreePath], Entry | None]) -> Iterator[str]:
+    """Sentences on what is left, if the path to restore is or was a symbolic link. ``lookup``: the present entries."""
+    image, now = past.images.get(path, UNKNOWN), lookup(path)
+    link = now if image == UNKNOWN else entry_of(image) if existed(image) else None
+    if link is None and now is not None and now.kind is Kind.LINK:
+        what = f"the link {display_path(path)} did not exist at that time, and is deleted"
+        yield f"{what}; to restore the files that it leads to, name {display_path(now.target)} instead"
+    if link is None or link.kind is not Kind.LINK:
         return
     yield f"only the link {display_path(link.path)} is restored, not the files in {display_path(link.target)}"
     for target in map(TreePath, link_targets(link.path, link.target)):
