@@ -169,10 +169,10 @@ class RestoreRuns:
         ctx, name_tag = self._driver.node.ctx, self._driver.node.trees[tree].name_tag
         for lock in ctx.cluster.lock_manager.users(name_tag):
             paths = (step.path for step in plan.pending() if not step.is_minor)
-            locked = (path for path in paths if any(covers(TreePath(top), path) for top in lock.paths))
-            if lock.session != ctx.cluster.session and (path := next(locked, None)) is not None:
-                what = f"{ctx.holder(lock)} has locked {tree}:{display_path(path)}"
-                yield f"{what}: the other hosts get this change only when that `l2sync lock` ends"
+            tops = (top for path in paths for top in map(TreePath, lock.paths) if covers(top, path))
+            if lock.session != ctx.cluster.session and (top := next(tops, None)) is not None:
+                what = f"{ctx.holder(lock)} has locked {tree}:{display_path(top) if top else '/'}"
+                yield f"{what}: the other hosts may get none of this, not even links, until that `l2sync lock` ends"
 
     async def _apply(self, tree: str, restore: Restore, plan: Plan, purpose: Purpose) -> tuple[int, str]:
         """Returns the time of the start (ms) and the id of the deployment; 0 and "" if nothing has changed."""
