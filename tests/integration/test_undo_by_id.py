@@ -200,6 +200,15 @@ def test_an_undo_says_that_it_waits_for_the_lock_of_another_host(shop, tmp_path)
     assert shop.state() == good
 
 
+def test_a_new_directory_stays_with_a_file_that_was_changed_since(shop):
+    shop.run("echo 1 > old")
+    name = shop.deploy("mkdir new; echo 1 | tee new/a > new/b")
+    shop.run("echo 22 > new/a", host=1)
+    done = shop.undo(name, code=1)
+    assert f"leaving www:{shop.name}/new/: it contains {shop.name}/new/a, which stays" in done.stderr
+    assert f"partly undid {name}" in done.stdout and "cannot" not in done.stdout + done.stderr
+
+
 def test_no_link_is_left_dangling_unless_forced(shop):
     shop.run(RELEASES)
     copy = shop.deploy("cp -r releases/42 releases/43")

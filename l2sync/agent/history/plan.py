@@ -240,7 +240,8 @@ class Plan:
     def _blocked(self, steps: Iterable[Step]) -> Iterator[tuple[Step, str]]:
         if not (failed := [step for step in self.steps.values() if step.error and not step.is_minor]):
             return
-        around = {above: step.path for step in failed for above in ancestors(step.path)}
+        faults_last = sorted(failed, key=lambda step: not step.changed_since)
+        around = {above: step for step in faults_last for above in ancestors(step.path)}
         missing = {step.path for step in failed if step.action == "create"}
         incomplete = missing | directories_above(missing)
         unmade = {step.path for step in failed if step.phase is Phase.DIRECTORIES and step.action != "attributes"}
@@ -251,7 +252,10 @@ class Plan:
         for step in steps:
             wanted = step.wanted
             if step.phase >= Phase.DELETIONS and step.path in around:
-                yield step, f"it contains {display_path(around[step.path])}, which could not be restored"
+                inner = around[step.path]
+                step.changed_since = inner.changed_since
+                fate = "stays" if inner.changed_since else "could not be restored"
+                yield step, f"it contains {display_path(inner.path)}, which {fate}"
             elif wanted is None and renamed is not None:
                 yield step, f"it may be the new name of {renamed}, which could not be restored"
             elif wanted is None and in_use and not in_use.isdisjoint((step.path, *ancestors(step.path))):

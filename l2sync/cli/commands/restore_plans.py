@@ -110,7 +110,9 @@ def _summary(plan: RestorePlan) -> Iterator[str]:
     rest += f"; {count(failed, 'path')} cannot be restored" if failed else ""
     if plan.undone is not None:
         what = f"{plan.undone.id} in {plan.tree}"
-        doing, already = f"{'undid' if plan.applied else 'would undo'} {what}", f"{what} is undone already"
+        partly = "partly " * bool(rest)
+        doing = f"{partly}undid {what}" if plan.applied else f"would {partly}undo {what}"
+        already = f"{what} is undone already"
     else:
         what, when = f"{plan.tree}:{name_of(plan.path) or '/'}", _time(plan.before)
         doing = f"{'restored' if plan.applied else 'would restore'} {what} to {when}"
