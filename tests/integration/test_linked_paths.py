@@ -107,7 +107,7 @@ def test_a_deleted_link_whose_target_is_gone_comes_back_with_a_warning(site):
 def test_a_link_that_a_restore_deletes_is_said_to_be_deleted(site):
     before = site.run("mkdir r1")
     site.run("ln -s r1 live")
-    assert "live did not exist at that time, and is deleted; to restore" in site.restore(before, below="live").stderr
+    assert f"deletes it; to restore its files, name {site.name}/r1\n" in site.restore(before, below="live").stderr
 
 
 def test_a_directory_that_is_a_link_now_keeps_its_history(site):

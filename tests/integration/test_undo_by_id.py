@@ -194,7 +194,7 @@ def test_an_undo_says_that_it_waits_for_the_lock_of_another_host(shop, tmp_path)
     with subprocess.Popen(other.command(*words), cwd=tmp_path, stdin=subprocess.PIPE):
         assert wait((tmp_path / "held").exists)
         done = shop.agents[0].ask("undo", name, "--yes")
-        assert done.returncode == 0 and f"web1 has locked www:{shop.name}: the other hosts may get none" in done.stderr
+        assert done.returncode == 0 and f"web1 has locked www:{shop.name}: the other hosts may get these" in done.stderr
         assert (other.tree / shop.name / "a").read_text() == "22\n"
     shop.flush(0)
     assert shop.state() == good

@@ -172,7 +172,7 @@ class RestoreRuns:
             tops = (top for path in paths for top in map(TreePath, lock.paths) if covers(top, path))
             if lock.session != ctx.cluster.session and (top := next(tops, None)) is not None:
                 what = f"{ctx.holder(lock)} has locked {tree}:{display_path(top) if top else '/'}"
-                yield f"{what}: the other hosts may get none of this, not even links, until that `l2sync lock` ends"
+                yield f"{what}: the other hosts may get these changes and links only when that `l2sync lock` ends"
 
     async def _apply(self, tree: str, restore: Restore, plan: Plan, purpose: Purpose) -> tuple[int, str]:
         """Returns the time of the start (ms) and the id of the deployment; 0 and "" if nothing has changed."""

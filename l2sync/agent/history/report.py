@@ -78,8 +78,9 @@ def link_warnings(past: Past, path: TreePath, lookup: Callable[[TreePath], Entry
     image, now = past.images.get(path, UNKNOWN), lookup(path)
     link = now if image == UNKNOWN else entry_of(image) if existed(image) else None
     if link is None and now is not None and now.kind is Kind.LINK:
-        what = f"the link {display_path(path)} did not exist at that time, and is deleted"
-        yield f"{what}; to restore the files that it leads to, name {display_path(now.target)} instead"
+        what = f"the link {display_path(path)} did not exist at that time, so a restore deletes it"
+        top = next(filter(lookup, map(TreePath, link_targets(path, now.target))), None)
+        yield what if top is None else f"{what}; to restore its files, name {display_path(top)}"
     if link is None or link.kind is not Kind.LINK:
         return
     yield f"only the link {display_path(link.path)} is restored, not the files in {display_path(link.target)}"
