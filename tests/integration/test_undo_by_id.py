@@ -285,6 +285,14 @@ def test_a_directory_is_not_opened_around_a_newer_file_unless_forced(shop):
     assert shop.state()["d"][2][0] == "0o40755" and "d/key" in shop.state()
 
 
+def test_a_directory_is_opened_around_a_file_whose_change_was_undone(shop):
+    shop.run("mkdir d; echo public > d/f")
+    good, names = shop.state(), [shop.deploy("chmod 700 d"), shop.deploy("echo secret > d/f")]
+    for name in reversed(names):
+        shop.undo(name)
+    assert shop.state() == good
+
+
 def test_it_asks_and_does_only_what_it_has_shown(shop):
     shop.run("echo $PWD > f; echo $PWD > g")
     good, name, agent = shop.state(), shop.deploy("echo bad > f; echo bad > g"), shop.agents[0]

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from l2sync.agent.history.cluster import ClusterHistory
 from l2sync.agent.history.local import LocalHistory
 from l2sync.agent.history.marks import Marks
-from l2sync.agent.history.past import Past
+from l2sync.agent.history.past import Past, entry_of
 from l2sync.agent.history.plan import Phase, Plan
 from l2sync.agent.history.report import plan_id, report, undo_warnings, unkeepable
 from l2sync.agent.history.restore import Interrupted, Restore
@@ -27,7 +27,7 @@ from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.base.display_path import display_path
 from l2sync.base.error_text import reason_of
-from l2sync.modtree import ROOT, Kind, TreePath, covers, directories_above, original_path, parent
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, covers, directories_above, original_path, parent
 from l2sync.modtree.exclude_rules import ExcludeRules, exclude_faults
 from l2sync.node.api.requests import IssueRestoreRequest
 from l2sync.node.convergence.restore_commits import obstacle
@@ -36,7 +36,7 @@ from l2sync.schema.status import Status
 from l2sync.schema.wording import count
 from l2sync.store import Paused
 from l2sync.store.history.kept_states import HEARD_MARGIN_S
-from l2sync.store.index.undo_log import RowKind
+from l2sync.store.index.undo_log import UNKNOWN, RowKind, existed
 
 from .kept_versions import absent_hosts
 from .path_names import Refusal
@@ -236,8 +236,8 @@ class RestoreRuns:
                 plan.keep_closed(ROOT, str(error))
             else:
                 newer = (entries.get(path) for path in changed if path not in plan.steps)
-                files = (entry.path for entry in newer if entry and entry.kind not in (Kind.DIR, Kind.TOMBSTONE))
-                plan.keep_closed_around(files)
+                files = (entry for entry in newer if entry and entry.kind not in (Kind.DIR, Kind.TOMBSTONE))
+                plan.keep_closed_around(file.path for file in files if not _is_as_before(file, changed[file.path]))
         removed = {step.path for step in plan.removals()}
         if plan.past.results and not selection.force:
             links = await executor.worker.run(executor.store.index.links) if removed else []
@@ -248,3 +248,8 @@ class RestoreRuns:
             return []
         more = f" and {count(len(kept) - 1, 'other directory', 'other directories')}" if kept[1:] else ""
         return [f"not deleted, because other files are in it: {display_path(kept[0])}/{more}"]
+
+
+def _is_as_before(file: Entry, image: bytes) -> bool:
+    """Whether all changes of a file since its before-image were undone."""
+    return image != UNKNOWN and existed(image) and entry_of(image).look() == file.look()
