@@ -63,13 +63,13 @@ def test_fifty_hosts_show_their_trees_and_versions(
         expect(tab.get_by_role("banner")).to_contain_text("cluster <b>shop</b>")
         hosts = tab.get_by_role("region", name="Hosts").get_by_role("listitem")
         expected = (
-            r"web10\.1\.0this host",
+            r"web10\.4\.0this host",
             "web40.*tree0 paused tree1, tree2, .*tree9 in sync",
-            r"web50other version: 0\.0\.9offline",
+            r"web50other version: 0\.3\.0offline",
             "web30.*tree9 differs tree0, .*tree8 in sync",
             r"web20other version: 0\.0\.9\+g1234abcd.*all 10 trees in sync",
             "web45.*tree0, tree2, .* in sync tree1 not configured",
-            r"web20\.1\.0online.*all 10 trees in sync",
+            r"web20\.4\.0online.*all 10 trees in sync",
         )
         for place, pattern in enumerate(expected):
             expect(hosts.nth(place)).to_have_text(re.compile(pattern))
