@@ -6,7 +6,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from functools import cache
-from typing import Any, TypeVar, get_args, get_type_hints
+from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -78,7 +78,8 @@ async def _given(operation: Operation, request: Request) -> msgspec.Struct:
             if not isinstance(told, dict):
                 raise Refused(400, "bad_request", "the body must be a JSON object")
             return msgspec.convert(_with_values(operation.takes, _with_whole_numbers(told) | fields), operation.takes)
-        return msgspec.convert(_with_values(operation.takes, _query(request) | fields), operation.takes, strict=False)
+        fields = _query(request, operation.takes) | fields
+        return msgspec.convert(_with_values(operation.takes, fields), operation.takes, strict=False)
     except (msgspec.DecodeError, ValueError) as error:
         raise Refused(400, "bad_request", f"{error}{_choices(operation.takes, str(error))}") from None
 
@@ -139,12 +140,21 @@ def _check_type(request: Request) -> None:
         raise Refused(415, "not_json", "the body must be JSON: send it with Content-Type: application/json")
 
 
-def _query(request: Request) -> dict[str, str]:
-    """The parameters in the query. Bytes that aren't UTF-8 become surrogates, as in Python's names of files."""
+def _query(request: Request, takes: type[msgspec.Struct]) -> dict[str, Any]:
+    """The parameters in the query. An array repeats its name, as OpenAPI's style `form` has it.
+
+    Bytes that aren't UTF-8 become surrogates, as in Python's names of files.
+    """
     query = request.scope["query_string"].decode("latin-1")
     pairs = parse_qsl(query, keep_blank_values=True, errors="surrogateescape", max_num_fields=64)
-    if len(fields := dict(pairs)) < len(pairs):
-        raise Refused(400, "bad_request", "a parameter is given twice")
+    fields, types = dict[str, Any](), _field_types(takes)
+    for name, value in pairs:
+        if get_origin(types.get(name)) is tuple:
+            fields.setdefault(name, []).append(value)
+        elif name in fields:
+            raise Refused(400, "bad_request", "a parameter is given twice")
+        else:
+            fields[name] = value
     return fields
 
 

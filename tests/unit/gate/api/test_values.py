@@ -16,3 +16,12 @@ async def test_parameters_take_the_spellings_of_the_command(tmp_path: Path) -> N
             assert answer.status_code == 400 and text in answer.text and "timeout_s" in answer.text
         answer = await bench.client.post("/l2sync/v1/conflicts/resolve", json={"keep": "NEWEST"})
         assert answer.status_code == 404, "only the path is missing"
+
+
+async def test_only_an_array_repeats_its_name_in_a_query(tmp_path: Path) -> None:
+    async with gate(tmp_path) as bench:
+        preview = "/l2sync/v1/restore/before?path=nowhere:file&before=1"
+        for more in ("&exclude=a", "&exclude=a&exclude=b"):
+            assert (await bench.client.get(preview + more)).status_code == 404, "only the tree is missing"
+        answer = await bench.client.get(f"{preview}&before=2")
+        assert answer.status_code == 400 and "given twice" in answer.text
