@@ -109,6 +109,12 @@ def test_a_directory_that_is_made_anew_beside_a_file_may_have_the_former_rights(
     assert told(make(270105100)) is None
 
 
+@pytest.mark.deep
+@pytest.mark.slow
+def test_a_grant_may_be_lost_beside_a_link_that_replaces_the_file():
+    assert told(make(271828302)) is None
+
+
 @pytest.mark.seeds(quick=1, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"

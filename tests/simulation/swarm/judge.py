@@ -353,7 +353,7 @@ def _merged_mode(world: World, stands: Entry, wanted: Entry, written: list[Entry
     A bit may go if such a version lacks it, and come if one has it.
     """
     others = _concurrent(wanted, written) + (_originals(world, wanted.path) if is_copy(wanted) else [])
-    others += _replaced_by_files(wanted, written)
+    others += _replaced_by_files(wanted, written) + _replaced_by_links(wanted, written)
     deniable = reduce(or_, (~one.mode & 0o7777 for one in others), _withheld(world, stands))
     grantable = reduce(or_, (one.mode for one in others if not one.deleted), 0)
     return wanted.mode & ~(deniable & ~stands.mode) | grantable & stands.mode
@@ -364,6 +364,13 @@ def _replaced_by_files(wanted: Entry, written: list[Entry]) -> list[Entry]:
     files = [entry for entry in written if entry.kind in (Kind.FILE, Kind.LINK) and not _saw(wanted, entry)]
     directories = (entry for entry in written if entry.kind is wanted.kind is Kind.DIR and not entry.found)
     return [directory for directory in directories if any(_saw(file, directory) for file in files)]
+
+
+def _replaced_by_links(wanted: Entry, written: list[Entry]) -> list[Entry]:
+    """The files that a link has replaced concurrently with a wanted one. They count as that link's deletion does."""
+    links = [entry for entry in written if entry.kind is Kind.LINK and not _saw(wanted, entry)]
+    files = (entry for entry in written if entry.kind is wanted.kind is Kind.FILE and not entry.found)
+    return [file for file in files if any(_saw(link, file) and not _saw(link, wanted) for link in links)]
 
 
 def _originals(world: World, copy: TreePath) -> list[Entry]:
