@@ -338,13 +338,21 @@ def _withheld(world: World, entry: Entry) -> int:
     return reduce(or_, (bits for mode in modes for bits in (0o070, 0o007) if not mode & bits & 0o011), 0)
 
 
-def _concurrent(wanted: Entry, written: list[Entry]) -> list[Entry]:
-    """The members' versions that were in a conflict which the author of the wanted one has missed."""
+def _concurrent(wanted: Entry, written: list[Entry], merges: list[Entry]) -> list[Entry]:
+    """The members' versions that were in a conflict which the author of the wanted one has missed.
+
+    He has also missed it if he knew both, but not what another host has made of one. ``merges``: all results.
+    """
+    missed = {one.dot for one in merges if one.dot != wanted.dot and has_merge_mark(one.version, wanted.version)}
+
+    def knew(one: Entry) -> bool:
+        return _saw(wanted, one) and one.dot not in missed
+
     kinds = (wanted.kind, Kind.TOMBSTONE) if wanted.kind in (Kind.FILE, Kind.DIR) else ()
     rivals = written if wanted.kind is Kind.DIR else [one for one in written if one.kind in kinds]
     pairs = ((one, other) for one, other in permutations(rivals, 2) if one.kind in kinds)
     conflicts = ((one, other) for one, other in pairs if not _saw(one, other) and not _saw(other, one))
-    return [one for one, other in conflicts if not one.found and not (_saw(wanted, one) and _saw(wanted, other))]
+    return [one for one, other in conflicts if not one.found and not (knew(one) and knew(other))]
 
 
 def _merged_mode(world: World, stands: Entry, wanted: Entry, written: list[Entry]) -> int:
@@ -352,7 +360,8 @@ def _merged_mode(world: World, stands: Entry, wanted: Entry, written: list[Entry
 
     A bit may go if such a version lacks it, and come if one has it.
     """
-    others = _concurrent(wanted, written) + (_originals(world, wanted.path) if is_copy(wanted) else [])
+    others = _concurrent(wanted, written, list(world.ledger.version_log.indexed[wanted.path]))
+    others += _originals(world, wanted.path) if is_copy(wanted) else []
     others += _replaced_by_files(wanted, written) + _replaced_by_links(wanted, written)
     deniable = reduce(or_, (~one.mode & 0o7777 for one in others), _withheld(world, stands))
     grantable = reduce(or_, (one.mode for one in others if not one.deleted), 0)
