@@ -310,6 +310,13 @@ def _content_had_lost(world: World, chmod: Entry, other: Entry) -> bool:
     return any(_only_chmod_of(world, chmod, merged) and not _saw(merged, chmod) for merged in merges)
 
 
+def _follows_unknown_chmod(world: World, chmod: Entry, other: Entry) -> bool:
+    """Whether a version follows a chmod of content that the other's author never had. It then counts as an edit."""
+    log = world.ledger.version_log
+    earlier = (one for one in log.written[chmod.path] if one.dot in log.chmods and _saw(chmod, one))
+    return any(not _only_chmod_of(world, one, other) for one in earlier)
+
+
 def _without_chmods(world: World, latest: list[Entry], stands: Entry | None) -> list[Entry]:
     """The versions that may stand. A chmod yields to a concurrent edit, touch or deletion of the same file.
 
@@ -318,6 +325,8 @@ def _without_chmods(world: World, latest: list[Entry], stands: Entry | None) -> 
 
     def yields(one: Entry, other: Entry) -> bool:
         if stands is not None and stands.dot == one.dot and other.dot in world.ledger.unjoined:
+            return False
+        if stands is not None and stands.dot == one.dot and _follows_unknown_chmod(world, one, other):
             return False
         if stands is not None and stands.dot == other.dot != one.dot and _content_had_lost(world, one, other):
             return True
