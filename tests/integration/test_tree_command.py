@@ -184,7 +184,7 @@ def test_one_line_admits_roots_ignore_file_and_one_confirms_its_deletion(cluster
         file.write_text(f"secret{number}\n")
     first.ask_until(["l2sync config set tree.www.privileged true"], "status")
     l2sync(second, "config", "set", "tree.www.privileged", "true")
-    assert wait(lambda: (second.tree / "sub/.l2syncignore").exists())
+    assert wait(lambda: all((second.tree / file.relative_to(first.tree)).exists() for file in rules))
 
     fill(first.tree / "sub", secret0="0", secret1="1")
     for file in rules:
