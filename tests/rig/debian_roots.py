@@ -11,6 +11,7 @@ import os
 import platform
 import re
 import shutil
+import stat
 import subprocess
 import sys
 import tempfile
@@ -91,7 +92,22 @@ def lend_python(root: Path) -> dict[str, str]:
     link.parent.mkdir(parents=True, exist_ok=True)
     link.unlink(missing_ok=True)
     link.symlink_to(f"{PYTHON_PREFIX}/bin/{name}")
-    return {str(prefix): PYTHON_PREFIX}
+    return {str(_unwritable_by_group(prefix)): PYTHON_PREFIX}
+
+
+def _unwritable_by_group(prefix: Path) -> Path:
+    """This Python, or a cached copy. conda's files are group-writable, and `service install` refuses such code."""
+    if not (status := Path(sys.executable).stat()).st_mode & stat.S_IWGRP:
+        return prefix
+    copy = CACHE / f"python-{hashlib.sha256(f'{prefix} {status.st_mtime_ns}'.encode()).hexdigest()[:8]}"
+    if not copy.exists():
+        CACHE.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix=f".{copy.name}-", dir=CACHE) as made:
+            subprocess.run(["cp", "-a", prefix, f"{made}/python"], check=True)
+            subprocess.run(["chmod", "-R", "go-w", f"{made}/python"], check=True)
+            with contextlib.suppress(OSError):  # another run was faster
+                os.rename(f"{made}/python", copy)
+    return copy
 
 
 def _apt_proxies() -> list[str]:

@@ -50,11 +50,13 @@ class Machine:
         self._log = place / "console"
         self._nspawn: subprocess.Popen[bytes] | None = None
         self._first = 0
+        self._options: tuple[str, ...] = ()
         self.network = "--network-bridge=br0"
         """The option of systemd-nspawn that connects it."""
 
     def boot(self, *options: str) -> None:
-        """Start it, and wait until systemd has nothing left to do."""
+        """Start it, and wait until systemd has nothing left to do. ``options``: nspawn's, by default the last ones."""
+        self._options = options = options or self._options
         enter = ""
         for top in filter(os.path.isdir, _CGROUPS):
             if os.path.exists(f"{top}/cgroup.procs"):

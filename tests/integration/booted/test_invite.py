@@ -47,7 +47,7 @@ def join_without_a_tree(host: Machine, first: Machine) -> None:
 
 def accept_roots_files(host: Machine, first: Machine) -> None:
     first.do("echo first >/srv/www/index.html")
-    host.until("l2sync status", "refused unless privileged")
+    host.until("l2sync status", "root's files are refused")
     fails(host, JOIN, 1, "repeat this command with --privileged")
     assert "IN SYNC on 2 of 2 hosts" in host.do(f"{JOIN} --privileged --timeout 120")
     assert host.do("cat /srv/www/index.html") == "first\n"
