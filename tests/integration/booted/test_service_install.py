@@ -35,7 +35,8 @@ def install_wheel(host: Machine, place: Path) -> None:
     build_wheel(place, host.root / "root/dist")
     shutil.copy(ROOT / "requirements.lock", host.root / "root")
     pip = f"{VENV}/bin/pip install --no-compile"
-    host.type(["apt-get install --no-install-recommends ca-certificates", f"{PYTHON} -m venv {VENV}"])
+    python = f"$(realpath {PYTHON})"  # venv doesn't follow links to a prefix
+    host.type(["apt-get install --no-install-recommends ca-certificates", f"{python} -m venv {VENV}"])
     host.type([f"{pip} --require-hashes -r requirements.lock", f"{pip} --no-deps dist/*.whl"])
 
 
