@@ -310,11 +310,11 @@ def _content_had_lost(world: World, chmod: Entry, other: Entry) -> bool:
     return any(_only_chmod_of(world, chmod, merged) and not _saw(merged, chmod) for merged in merges)
 
 
-def _follows_unknown_chmod(world: World, chmod: Entry, other: Entry) -> bool:
-    """Whether a version follows a chmod of content that the other's author never had. It then counts as an edit."""
+def _includes_unknown_edit(world: World, chmod: Entry, other: Entry) -> bool:
+    """Whether a version includes an edit that the other's author never had. It may then count as that edit."""
     log = world.ledger.version_log
-    earlier = (one for one in log.written[chmod.path] if one.dot in log.chmods and _saw(chmod, one))
-    return any(not _only_chmod_of(world, one, other) for one in earlier)
+    edits = (one for one in log.written[chmod.path] if one.kind is Kind.FILE and one.dot not in log.chmods)
+    return any(_saw(chmod, edit) and not _saw(other, edit) and edit.dot != other.dot for edit in edits)
 
 
 def _without_chmods(world: World, latest: list[Entry], stands: Entry | None) -> list[Entry]:
@@ -326,7 +326,7 @@ def _without_chmods(world: World, latest: list[Entry], stands: Entry | None) -> 
     def yields(one: Entry, other: Entry) -> bool:
         if stands is not None and stands.dot == one.dot and other.dot in world.ledger.unjoined:
             return False
-        if stands is not None and stands.dot == one.dot and _follows_unknown_chmod(world, one, other):
+        if stands is not None and stands.dot == one.dot and _includes_unknown_edit(world, one, other):
             return False
         if stands is not None and stands.dot == other.dot != one.dot and _content_had_lost(world, one, other):
             return True
