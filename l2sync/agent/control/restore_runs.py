@@ -27,7 +27,7 @@ from l2sync.agent.runtime.peer_calls import CallFailed
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.base.display_path import display_path
 from l2sync.base.error_text import reason_of
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, covers, directories_above, original_path, parent
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, directories_above, original_path, parent
 from l2sync.modtree.exclude_rules import ExcludeRules, exclude_faults
 from l2sync.node.api.requests import IssueRestoreRequest
 from l2sync.node.convergence.restore_commits import obstacle
@@ -168,8 +168,8 @@ class RestoreRuns:
         """A sentence for each lock of another host's user that keeps changed paths from being sent."""
         ctx, name_tag = self._driver.node.ctx, self._driver.node.trees[tree].name_tag
         for lock in ctx.cluster.lock_manager.users(name_tag):
-            paths = (step.path for step in plan.pending() if not step.is_minor)
-            tops = (top for path in paths for top in map(TreePath, lock.paths) if covers(top, path))
+            paths, locked = (step.path for step in plan.pending() if not step.is_minor), set(lock.paths)
+            tops = (top for path in paths for top in (path, *ancestors(path)) if top in locked)
             if lock.session != ctx.cluster.session and (top := next(tops, None)) is not None:
                 what = f"{ctx.holder(lock)} has locked {tree}:{display_path(top) if top else '/'}"
                 yield f"{what}: the other hosts may get these changes and links only when that `l2sync lock` ends"
