@@ -1,5 +1,7 @@
 """An opening may overtake the closing before it, but shows nothing that was removed between the two."""
 
+from random import Random
+
 import pytest
 
 from l2sync.node.api import Commit, Prepare
@@ -39,3 +41,67 @@ def test_a_directory_that_was_closed_for_a_moment_never_shows_what_it_hid(modes,
     world.touch(origin, origin.disk.chmod(b"d", 0o755))
     settled(world)
     assert late.disk.files[b"d"].mode == 0o755
+
+
+@pytest.mark.parametrize("disk_ms", [30, 300])
+@pytest.mark.parametrize("path", [b"d/secret", b"d/new/secret"])
+def test_an_opening_releases_nothing_outdated_that_has_waited_for_a_failed_closing(path, disk_ms) -> None:
+    world = started(2)
+    origin, late = world.hosts
+    world.write(origin, b"d/a", b"old")
+    settled(world)
+    late.disk.cannot_apply[b"d"] = "Input/output error"
+    world.touch(origin, origin.disk.chmod(b"d", 0o700))
+    world.write(origin, path, b"secret")
+    world.write(origin, b"d/a", b"new")
+    world.run(1000 * MS)
+    free_at, public = 0, Random(0).randbytes(3_000_000)
+
+    def observe(host: Host, what: object) -> None:
+        nonlocal free_at
+        host.slow, files = 0, late.disk.files
+        if host is late and isinstance(what, (Prepare, Commit)):
+            free_at = max(free_at, world.now) + disk_ms * MS
+            host.slow = free_at - world.now
+        if isinstance(what, Commit) and any(target.entry.mode == 0o755 for target in what.targets):
+            late.disk.cannot_apply.clear()
+        assert path not in files or files[path].data != b"secret" or files[b"d"].mode == 0o700
+
+    world.observer = observe
+    world.write(origin, path, public)
+    world.run(7 * MS)
+    world.touch(origin, origin.disk.chmod(b"d", 0o755))
+    settled(world)
+    assert (late.disk.files[path].data, late.disk.files[b"d/a"].data) == (public, b"new")
+
+
+def test_an_opening_releases_nothing_outdated_after_an_overtaken_closing_has_failed() -> None:
+    world = started(2)
+    origin, late = world.hosts
+    world.write(origin, b"d/a", b"old")
+    settled(world)
+    free_at, secret = 0, b"S" * LARGE
+
+    def observe(host: Host, what: object) -> None:
+        nonlocal free_at
+        host.slow, files = 0, late.disk.files
+        if host is late and isinstance(what, (Prepare, Commit)):
+            free_at = max(free_at, world.now) + 30 * MS
+            host.slow = free_at - world.now
+        if host is late and isinstance(what, Commit):
+            closes = any(target.entry.mode == 0o700 for target in what.targets)
+            late.disk.cannot_apply = {b"d": "Input/output error"} if closes else {}
+        assert b"d/secret" not in files or files[b"d/secret"].data != secret
+
+    world.observer = observe
+    world.touch(origin, origin.disk.chmod(b"d", 0o700))
+    world.run(20 * MS)
+    world.write(origin, b"d/secret", secret)
+    world.write(origin, b"d/a", b"new")
+    world.run(7 * MS)
+    world.write(origin, b"x", Random(0).randbytes(LARGE))
+    world.write(origin, b"d/secret", b"public")
+    world.run(7 * MS)
+    world.touch(origin, origin.disk.chmod(b"d", 0o755))
+    settled(world)
+    assert late.disk.files[b"d/secret"].data == b"public"

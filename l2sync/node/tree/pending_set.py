@@ -14,8 +14,9 @@ from typing import NamedTuple
 from l2sync.base.display_path import display_path
 from l2sync.base.in_use import IN_USE
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import Entry, Kind, ModTree, TreePath
+from l2sync.modtree import Entry, Kind, ModTree, TreePath, ancestors
 from l2sync.modtree.merge import supersedes
+from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.renames import likeness
 
 from .merge_plan import is_news
@@ -268,6 +269,21 @@ class PendingSet:
             for record in self.at(path):
                 if record.wait is not None and not is_news(tree.get(path), record.entry):
                     self.remove(record)
+
+    def drop_unprotected(self, entries: Iterable[Entry]) -> bool:
+        """Forget what waits below a pending closing that one of these entries supersedes by an opening.
+
+        Its host may have removed or replaced it before the opening. Returns whether a catch-up has to fetch anything.
+        """
+        directories = (entry for entry in entries if entry.kind is Kind.DIR) if self.by_path else ()
+        versions = ((record.entry, entry) for entry in directories for record in self.at(entry.path))
+        tops = {new.path for old, new in versions if opens(old, new) and supersedes(new, old)}
+        if tops:
+            tops &= {wait.blocker for _, wait in self.waiting() if wait.reason is Reason.CLOSING}
+        for record, _ in list(self.waiting()) if tops else ():
+            if not tops.isdisjoint(ancestors(record.path)):
+                self.remove(record)
+        return bool(tops)
 
     def retry(self, records: Iterable[Record], now: int) -> None:
         """End the back-off of those of the records that have one."""

@@ -589,6 +589,8 @@ class SharedTree:
                 if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
                     twice.append(entry.path)
         put_packed(self.tree, files.entries.as_bytes())
+        if self.pending.drop_unprotected(taken.exceptions):
+            self.caught_up.missed(now)
         self.pending.remove_superseded(self.tree, taken.paths)
         if taken:
             self.changed_at = now
