@@ -272,6 +272,14 @@ def times(tree: Path) -> dict[str, int]:
     return found
 
 
+def prioritize(agents: Sequence[Agent]) -> None:
+    """Run them before other tests' processes. For tests of what agents conclude from the rates that they measure."""
+    for agent in agents:
+        os.setpriority(os.PRIO_PGRP, agent.process.pid, -20)
+        if (autogroup := Path(f"/proc/{agent.process.pid}/autogroup")).exists():  # see sched(7)
+            autogroup.write_text("-20")
+
+
 def wait(until: Callable[[], bool], seconds: float = PATIENCE_S) -> bool:
     """Call ``until`` repeatedly until it is true, or the time is over; returns its last value.
 

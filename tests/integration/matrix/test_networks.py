@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.cli.demo.lab import command_output
-from tests.rig.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, prioritize, wait
 from tests.rig.routed import MIB, add_file, await_file, routed_cluster, status_of
 
 from . import judge
@@ -41,6 +41,7 @@ def cluster(place: Path, transport: str) -> Iterator[Cluster]:
         made.start()
         made.flush()
         assert transport != UDP or wait(lambda: status_of(made.agents[0])["segment"]["way"] == "UDP multicast")
+        prioritize(made.agents)  # starved of CPU, a chain is no faster than throttled multicast
         yield made
 
 

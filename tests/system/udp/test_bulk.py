@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import signal
 from pathlib import Path
 
 import pytest
 
 from l2sync.frames import OVERHEAD
-from tests.rig.agents import wait
+from tests.rig.agents import prioritize, wait
 from tests.rig.routed import (
     MIB,
     add_file,
@@ -24,14 +23,6 @@ SIZE = 16 * MIB + 123
 """The last datagram is a short one."""
 
 
-def prioritize(agents):
-    """Run them before other tests' processes. A receiver that waits for the CPU is slow, and gets a pass of its own."""
-    for agent in agents:
-        os.setpriority(os.PRIO_PGRP, agent.process.pid, -20)
-        if (autogroup := Path(f"/proc/{agent.process.pid}/autogroup")).exists():  # see sched(7)
-            autogroup.write_text("-20")
-
-
 def test_bulk_data_leaves_the_origin_once_and_needs_no_repairs(place: Path) -> None:
     with routed_cluster(4, place, rate=10_000) as cluster:  # the shaper only counts
         for agent in cluster.agents:
@@ -39,7 +30,7 @@ def test_bulk_data_leaves_the_origin_once_and_needs_no_repairs(place: Path) -> N
         cluster.start()
         cluster.settle()
         origin, *receivers = cluster.agents
-        prioritize(cluster.agents)
+        prioritize(cluster.agents)  # a receiver that waits for the CPU is slow, and gets a pass of its own
         await_file(add_file(origin, SIZE), receivers)
         cluster.flush()
         cluster.judge()
