@@ -91,5 +91,9 @@ def test_a_large_file_avoids_a_limit_on_multicast(cluster: Cluster) -> None:
     await_file(add_file(writer, SIZE), cluster.agents)
     passed = int(in_switch(cluster, "nft list table bridge storm").partition(" bytes ")[2].split()[0])
     assert passed < SIZE / 2
+    # A receiver that seems slow also moves a file to a chain, with no trial of multicast. Then a later file has it.
+    for _ in range(3):
+        if "storm control" not in suspects(writer):
+            await_file(add_file(writer, SIZE), cluster.agents)
     assert "storm control" in suspects(writer)
     assert not final_faults(cluster)
