@@ -76,7 +76,7 @@ def plan_batch(ctx: Context, batch: IncomingBatch, checks: OpeningChecks) -> Nex
     # Another batch may have brought more meanwhile. No local change gives way to what was replaced since.
     compared = compare_with(shared.tree, entries).without_stale()
     news = compared.entries.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
-    if shared.pending.drop_unprotected(news.exceptions):
+    if shared.pending.drop_unprotected(entry for entry in news.exceptions if shared.pending.find(entry) is None):
         shared.caught_up.missed(ctx.now)
     staged = [shared.pending.add(entry, source, is_staged=True) for entry in news.exceptions]
     unstaged = _add_unstaged(ctx, batch, source)

@@ -271,19 +271,19 @@ class PendingSet:
                     self.remove(record)
 
     def drop_unprotected(self, entries: Iterable[Entry]) -> bool:
-        """Forget what waits below a pending closing that one of these entries supersedes by an opening.
+        """Forget what waits below a failed closing that one of these entries supersedes by an opening.
 
-        Its host may have removed or replaced it before the opening. Returns whether a catch-up has to fetch anything.
+        Its host may have removed or replaced it before the opening. Anti-entropy fetches what still holds. Returns
+        whether anything was dropped.
         """
         directories = (entry for entry in entries if entry.kind is Kind.DIR) if self.by_path else ()
-        versions = ((record.entry, entry) for entry in directories for record in self.at(entry.path))
-        tops = {new.path for old, new in versions if opens(old, new) and supersedes(new, old)}
-        if tops:
-            tops &= {wait.blocker for _, wait in self.waiting() if wait.reason is Reason.CLOSING}
-        for record, _ in list(self.waiting()) if tops else ():
-            if not tops.isdisjoint(ancestors(record.path)):
-                self.remove(record)
-        return bool(tops)
+        failed = ((old.entry, new) for new in directories for old in self.at(new.path) if old.reason in RETRIED)
+        if not (tops := {new.path for old, new in failed if opens(old, new) and supersedes(new, old)}):
+            return False
+        dropped = [record for record, _ in self.waiting() if not tops.isdisjoint(ancestors(record.path))]
+        for record in dropped:
+            self.remove(record)
+        return bool(dropped)
 
     def retry(self, records: Iterable[Record], now: int) -> None:
         """End the back-off of those of the records that have one."""
