@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from itertools import filterfalse
 from stat import S_IRWXG
 
 from l2sync.base.display_path import display_path
@@ -40,9 +39,13 @@ def _own_copies(ctx: Context, shared: SharedTree, plan: MergePlan, directory: Tr
     if shared.may_send(directory) and not shared.joining:
         return []
     planned = (path for copies in plan.conflict_copies.values() for path in copies)
-    earlier = filterfalse(shared.may_send, shared.tree.conflicts)
+    earlier = (path for path in shared.tree.conflicts if not shared.may_send(path) or _is_found_now(shared, path))
     copies = filter(None, (plan.view(path) for path in (*earlier, *planned) if covers(directory, path)))
     return [copy.path for copy in copies if copy.host == ctx.name]
+
+
+def _is_found_now(shared: SharedTree, path: TreePath) -> bool:
+    return shared.joining and (entry := shared.tree.get(path)) is not None and entry.found
 
 
 def _dot(entry: Entry | None) -> tuple[int, int] | None:
