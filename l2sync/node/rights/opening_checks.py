@@ -272,9 +272,11 @@ def _unknown_to_writer(check: OpeningCheck, opening: Entry) -> list[TreePath]:
     """The topmost paths below an opening that its writer could not know. A partial host's is never deliberate."""
     shared, mine = check.shared, check.shared.tree.get(opening.path)
     unsent = [path for path in check.unsent if covers(opening.path, path)]
-    if opening.host != check.peer.name:  # a relay may still lack what the writer has
-        below = (entry for top in unsent for entry in shared.tree.entries(top))
+    is_relayed = opening.host != check.peer.name
+    if is_relayed or shared.joining:  # the peer may lack a member's file only because that is under way
+        below = [entry for top in unsent for entry in shared.tree.entries(top)]
         own = {entry.path for entry in below if shared.write_counter.is_own(entry.dot[0])}
+        own.update(entry.path for entry in below if not (is_relayed or shared.may_send(entry.path)))
         unsent = [path for path in own if parent(path) not in own]
     rivals = (shared.tree.get(path) for path in check.rivals if covers(opening.path, path))
     unsent += [entry.path for entry in rivals if entry is not None and shared.write_counter.is_own(entry.dot[0])]
