@@ -369,10 +369,11 @@ def _merged_mode(world: World, stands: Entry, wanted: Entry, written: list[Entry
 
     A bit may go if such a version lacks it, and come if one has it.
     """
-    others = _concurrent(wanted, written, list(world.ledger.version_log.indexed[wanted.path]))
+    others = _concurrent(wanted, written, []) + _replaced_by_files(wanted, written)
     others += _originals(world, wanted.path) if is_copy(wanted) else []
-    others += _replaced_by_files(wanted, written) + _replaced_by_links(wanted, written)
-    deniable = reduce(or_, (~one.mode & 0o7777 for one in others), _withheld(world, stands))
+    narrowing = _concurrent(wanted, written, list(world.ledger.version_log.indexed[wanted.path]))
+    narrowing += _replaced_by_links(wanted, written)
+    deniable = reduce(or_, (~one.mode & 0o7777 for one in others + narrowing), _withheld(world, stands))
     grantable = reduce(or_, (one.mode for one in others if not one.deleted), 0)
     return wanted.mode & ~(deniable & ~stands.mode) | grantable & stands.mode
 
