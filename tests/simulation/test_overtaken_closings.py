@@ -105,3 +105,38 @@ def test_an_opening_releases_nothing_outdated_after_an_overtaken_closing_has_fai
     world.touch(origin, origin.disk.chmod(b"d", 0o755))
     settled(world)
     assert late.disk.files[b"d/secret"].data == b"public"
+
+
+def test_new_owners_in_quick_succession_arrive_without_anti_entropy() -> None:
+    world = started(2)
+    origin, late = world.hosts
+    for number in range(4):
+        world.write(origin, b"d/f%d" % number, b"old")
+    world.touch(origin, origin.disk.chmod(b"d", 0o750), origin.disk.chown(b"d", 1000))
+    settled(world)
+    free_at = 0
+
+    def observe(host: Host, what: object) -> None:
+        nonlocal free_at
+        host.slow = 0
+        if host is late and isinstance(what, (Prepare, Commit)):
+            free_at = max(free_at, world.now) + 100 * MS
+            host.slow = free_at - world.now
+
+    world.observer = observe
+
+    def give(owner: int, prefix: bytes | None) -> None:
+        paths = [path for path in origin.disk.files if path == b"d" or (prefix and path.startswith(prefix))]
+        world.touch(origin, *(origin.disk.chown(path, owner) for path in paths))
+        world.run(7 * MS)
+
+    world.write(origin, b"d/f0", b"edited")
+    world.delete(origin, b"d/f1")
+    give(1001, b"d/")
+    world.write(origin, b"d/large", Random(0).randbytes(LARGE))
+    world.write(origin, b"d/new1", b"first")
+    give(1002, None)
+    world.write(origin, b"d/new2", b"second")
+    world.rename(origin, b"d/f2", b"d/moved")
+    give(1003, b"d/")
+    assert world.run(4000 * MS, world.same)
