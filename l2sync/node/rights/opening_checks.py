@@ -150,7 +150,7 @@ class OpeningChecks(Component):
         for entry in openings:
             for check in checks:
                 if check.openings.pop(entry.path, None) is not None:
-                    unknown[entry.path] = _unknown_to_writer(check, entry)
+                    unknown[entry.path] = _unknown_to_writer(check, entry, self.ctx.name)
         self._checks = [check for check in self._checks if check.openings]
         return unknown
 
@@ -268,7 +268,7 @@ def _was_closed_since(shared: SharedTree, checked: Entry, closings: _Closings) -
     return any(other is not None and supersedes(other, checked) for other in versions)
 
 
-def _unknown_to_writer(check: OpeningCheck, opening: Entry) -> list[TreePath]:
+def _unknown_to_writer(check: OpeningCheck, opening: Entry, own_name: str) -> list[TreePath]:
     """The topmost paths below an opening that its writer could not know. A partial host's is never deliberate."""
     shared, mine = check.shared, check.shared.tree.get(opening.path)
     unsent = [path for path in check.unsent if covers(opening.path, path)]
@@ -276,7 +276,8 @@ def _unknown_to_writer(check: OpeningCheck, opening: Entry) -> list[TreePath]:
     if is_relayed or shared.joining:  # the peer may lack a member's file only because that is under way
         below = [entry for top in unsent for entry in shared.tree.entries(top)]
         own = {entry.path for entry in below if shared.write_counter.is_own(entry.dot[0])}
-        own.update(entry.path for entry in below if not (is_relayed or shared.may_send(entry.path)))
+        if not is_relayed:  # a conflict copy has a dot of its own, and a seeded file that of another host
+            own.update(entry.path for entry in below if entry.host == own_name or not shared.may_send(entry.path))
         unsent = [path for path in own if parent(path) not in own]
     rivals = (shared.tree.get(path) for path in check.rivals if covers(opening.path, path))
     unsent += [entry.path for entry in rivals if entry is not None and shared.write_counter.is_own(entry.dot[0])]
