@@ -227,6 +227,8 @@ class Access(Judge):
             if after is None or after.kind == "link" or is_copy(path):
                 continue
             acts = [act for act in self.record.by_path[path] if act.after is not None and act.after.kind == after.kind]
+            if all(act.after.rights == after.rights for act in acts):
+                continue  # nobody can be refused, and comparing a log's hundreds of acts would take minutes
             firm = [act for act in acts if known & act.bit and act not in self.record.void]
             if current := [act for act in acts if not any(one.follows(act) and self._was_sent(one) for one in firm)]:
                 sources = [state for act in current for state in self.record.rights_sources(act)]
