@@ -5,10 +5,25 @@ from random import Random
 import pytest
 
 from l2sync.node.api import Commit, Prepare
-from tests.rig.world import MS, Host
+from tests.rig.world import MS, Host, World
 
 from .test_busy_trees import LARGE
 from .test_world import settled, started
+
+
+def slow_down(world: World, late: Host, step_ms: int, observe=lambda host, what: None) -> None:
+    """Let a host's disk take so long for each step, one after another. ``observe`` sees all effects."""
+    free_at = 0
+
+    def observer(host: Host, what: object) -> None:
+        nonlocal free_at
+        host.slow = 0
+        if host is late and isinstance(what, (Prepare, Commit)):
+            free_at = max(free_at, world.now) + step_ms * MS
+            host.slow = free_at - world.now
+        observe(host, what)
+
+    world.observer = observer
 
 
 @pytest.mark.parametrize("gap_ms", [7, 100])
@@ -19,17 +34,13 @@ def test_a_directory_that_was_closed_for_a_moment_never_shows_what_it_hid(modes,
     origin, late = world.hosts
     world.write(origin, b"d/a" if modes else b"a", b"a")
     settled(world)
-    free_at, secret = 0, b"S" * LARGE
+    secret = b"S" * LARGE
 
     def observe(host: Host, what: object) -> None:
-        nonlocal free_at
-        host.slow, files = 0, late.disk.files
-        if host is late and isinstance(what, (Prepare, Commit)):
-            free_at = max(free_at, world.now) + 300 * MS
-            host.slow = free_at - world.now
+        files = late.disk.files
         assert b"d/secret" not in files or files[b"d/secret"].data != secret or files[b"d"].mode == 0o700
 
-    world.observer = observe
+    slow_down(world, late, 300, observe)
     for mode in modes:
         world.touch(origin, origin.disk.chmod(b"d", mode))
         world.run((len(modes) > 1) * gap_ms * MS)
@@ -55,19 +66,15 @@ def test_an_opening_releases_nothing_outdated_that_has_waited_for_a_failed_closi
     world.write(origin, path, b"secret")
     world.write(origin, b"d/a", b"new")
     world.run(1000 * MS)
-    free_at, public = 0, Random(0).randbytes(3_000_000)
+    public = Random(0).randbytes(3_000_000)
 
     def observe(host: Host, what: object) -> None:
-        nonlocal free_at
-        host.slow, files = 0, late.disk.files
-        if host is late and isinstance(what, (Prepare, Commit)):
-            free_at = max(free_at, world.now) + disk_ms * MS
-            host.slow = free_at - world.now
+        files = late.disk.files
         if isinstance(what, Commit) and any(target.entry.mode == 0o755 for target in what.targets):
             late.disk.cannot_apply.clear()
         assert path not in files or files[path].data != b"secret" or files[b"d"].mode == 0o700
 
-    world.observer = observe
+    slow_down(world, late, disk_ms, observe)
     world.write(origin, path, public)
     world.run(7 * MS)
     world.touch(origin, origin.disk.chmod(b"d", 0o755))
@@ -80,20 +87,16 @@ def test_an_opening_releases_nothing_outdated_after_an_overtaken_closing_has_fai
     origin, late = world.hosts
     world.write(origin, b"d/a", b"old")
     settled(world)
-    free_at, secret = 0, b"S" * LARGE
+    secret = b"S" * LARGE
 
     def observe(host: Host, what: object) -> None:
-        nonlocal free_at
-        host.slow, files = 0, late.disk.files
-        if host is late and isinstance(what, (Prepare, Commit)):
-            free_at = max(free_at, world.now) + 30 * MS
-            host.slow = free_at - world.now
+        files = late.disk.files
         if host is late and isinstance(what, Commit):
             closes = any(target.entry.mode == 0o700 for target in what.targets)
             late.disk.cannot_apply = {b"d": "Input/output error"} if closes else {}
         assert b"d/secret" not in files or files[b"d/secret"].data != secret
 
-    world.observer = observe
+    slow_down(world, late, 30, observe)
     world.touch(origin, origin.disk.chmod(b"d", 0o700))
     world.run(20 * MS)
     world.write(origin, b"d/secret", secret)
@@ -114,16 +117,7 @@ def test_new_owners_in_quick_succession_arrive_without_anti_entropy() -> None:
         world.write(origin, b"d/f%d" % number, b"old")
     world.touch(origin, origin.disk.chmod(b"d", 0o750), origin.disk.chown(b"d", 1000))
     settled(world)
-    free_at = 0
-
-    def observe(host: Host, what: object) -> None:
-        nonlocal free_at
-        host.slow = 0
-        if host is late and isinstance(what, (Prepare, Commit)):
-            free_at = max(free_at, world.now) + 100 * MS
-            host.slow = free_at - world.now
-
-    world.observer = observe
+    slow_down(world, late, 100)
 
     def give(owner: int, prefix: bytes | None) -> None:
         paths = [path for path in origin.disk.files if path == b"d" or (prefix and path.startswith(prefix))]
