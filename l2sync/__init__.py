@@ -1,3 +1,3 @@
 """Keeps directory trees identical on all hosts of a cluster."""
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
