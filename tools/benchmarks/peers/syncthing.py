@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
 import urllib.request
+from xml.etree import ElementTree
 from xml.sax.saxutils import quoteattr
 
 from benchmarks.peers.base import Unable, Watcher
@@ -39,6 +41,12 @@ def _address(host: Host, other: Host) -> str:
     return f"tcp://{other.address}:22000" if other.number < host.number else "dynamic"
 
 
+def _min_delay() -> str:
+    """The watcher's shortest delay in seconds. Debian 12's version 1.19 refuses a fraction."""
+    version = subprocess.run(Syncthing.about, capture_output=True, text=True, check=True).stdout
+    return "1" if version.startswith("syncthing v1.") else "0.01"
+
+
 class Syncthing(Watcher):
     """No discovery, no relays, no reports, no upgrades: nothing but the lab's hosts is ever asked."""
 
@@ -52,28 +60,28 @@ class Syncthing(Watcher):
         names = {}
         for host in self.hosts:
             place = self.home(host) / "syncthing"
-            generate = ["syncthing", "generate", f"--home={place}", "--no-default-folder"]
-            ask = ["syncthing", f"--home={place}", "--device-id"]
-            for command in (generate, ask):
-                # Inside, since even making the keys tells the port that would be free.
-                done = host.run(command, env=environment, capture_output=True, text=True, check=False)
-                if done.returncode != 0:
-                    raise Unable(f"syncthing: {(done.stderr or done.stdout).strip()}")
-            names[host.number] = done.stdout.strip()
+            generate = ["syncthing", "generate", f"--home={place}"]
+            # Inside, since even making the keys tells the port that would be free.
+            done = host.run(generate, env=environment, capture_output=True, text=True, check=False)
+            if done.returncode != 0:
+                raise Unable(f"syncthing: {(done.stderr or done.stdout).strip()}")
+            # Versions 1 and 2 have different commands that print the ID.
+            (device,) = ElementTree.parse(place / "config.xml").findall("device")
+            names[host.number] = device.attrib["id"]
         for host in self.hosts:
             place = self.home(host) / "syncthing"
             (place / "config.xml").write_text(self._configuration(host, names))
             command = ["syncthing", "serve", f"--home={place}", "--no-browser", "--no-restart", "--no-upgrade"]
-            self.launch(host, [*command, "--logflags=3"], env=environment)
+            self.launch(host, command, env=environment)
         self.await_all(self._connected, self.hosts, deadline, "connections to all others")
 
     def _configuration(self, host: Host, names: dict[int, str]) -> str:
-        delay = "0.01" if self.eager else "1"
+        delay = _min_delay() if self.eager else "1"
         shared = "".join(f'<device id="{name}"></device>' for name in names.values())
         folder = (
             f'<folder id="tree" path={quoteattr(str(self.trees[host.number]))} type="sendreceive" '
             f'rescanIntervalS="3600" fsWatcherEnabled="true" fsWatcherDelayS="{delay}">{shared}'
-            '<minDiskFree unit="%">0</minDiskFree></folder>'
+            '<minDiskFree unit="%">0</minDiskFree><pullerDelayS>0</pullerDelayS></folder>'
         )
         devices = "".join(
             f'<device id="{names[other.number]}" name="host{other.number}" compression="metadata">'
