@@ -53,8 +53,9 @@ def start_daemons(peer: Peer) -> list[Metered]:
 
 def _configure(home: Path, tree: Path) -> Path:
     configuration = home / "rsyncd.conf"
+    # Without chroot, the daemon rewrites links that lead out of a transfer's directory.
     configuration.write_text(
-        "use chroot = no\nmunge symlinks = no\nreverse lookup = no\nuid = root\ngid = root\n"
+        "use chroot = yes\nmunge symlinks = no\nreverse lookup = no\nuid = root\ngid = root\n"
         f"[tree]\npath = {tree}\nread only = no\n"
     )
     return configuration
