@@ -76,12 +76,12 @@ class Syncthing(Watcher):
         self.await_all(self._connected, self.hosts, deadline, "connections to all others")
 
     def _configuration(self, host: Host, names: dict[int, str]) -> str:
-        delay = _min_delay() if self.eager else "1"
+        delay, puller_delay = (_min_delay(), 0) if self.eager else ("1", 1)
         shared = "".join(f'<device id="{name}"></device>' for name in names.values())
         folder = (
             f'<folder id="tree" path={quoteattr(str(self.trees[host.number]))} type="sendreceive" '
             f'rescanIntervalS="3600" fsWatcherEnabled="true" fsWatcherDelayS="{delay}">{shared}'
-            '<minDiskFree unit="%">0</minDiskFree><pullerDelayS>0</pullerDelayS></folder>'
+            f'<minDiskFree unit="%">0</minDiskFree><pullerDelayS>{puller_delay}</pullerDelayS></folder>'
         )
         devices = "".join(
             f'<device id="{names[other.number]}" name="host{other.number}" compression="metadata">'
