@@ -50,10 +50,10 @@ def status(
     that does not have a tree is named, and is not counted as in sync. "NOT SHARED" means that no other host has one of
     the trees. "ALONE" means that no other host is online; the cause follows if it is known.
 
-    A path that cannot be read or updated here is listed with the reason and its next retry, and delays no other path.
-    It is retried after 5 seconds, then less often, but at least every 5 minutes. Network problems are shown too: a
-    switch that limits broadcast or multicast, a host with a smaller MTU, and nodes that do not hear each other.
-    `--watch` continues across a restart of the agent.
+    A path that cannot be read or updated here is listed with the reason and its next retry, and delays only what
+    depends on it. It is retried after 5 seconds, then less often, but at least every 5 minutes. Network problems are
+    shown too: a switch that limits broadcast or multicast, a host with a smaller MTU, and nodes that do not hear each
+    other. `--watch` continues across a restart of the agent.
     """
     if check and (as_json or watch):
         raise click.UsageError("--check cannot be combined with --json or --watch")
