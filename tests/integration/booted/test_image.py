@@ -8,6 +8,7 @@ import os
 import shlex
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -47,7 +48,7 @@ def build_from_dockerfile(place: Path) -> None:
     buildah("add", base, str(cached_root(SUITE, ["apt"])), "/")
     for prefix, target in lend_python(root := Path(buildah("mount", base))).items():
         shutil.copytree(prefix, root / target[1:], symlinks=True)
-        if not os.path.lexists(own := root / prefix[1:]):  # the run path of the modules that are built for it
+        if not os.path.lexists(own := root / sys.base_prefix[1:]):  # the run path of the modules that are built for it
             own.parent.mkdir(parents=True, exist_ok=True)
             own.symlink_to(target)
         buildah("config", f"--env=PATH={target}/bin:/usr/sbin:/usr/bin", base)  # venv doesn't follow links to a prefix
