@@ -99,7 +99,8 @@ class Deployments:
 
     def _expect(self, app: str, state: object) -> None:
         self._expected[app] = state
-        self._cluster.flush()
+        for agent in self._cluster.agents:  # not `settle`: the workload keeps writing to the other tree
+            run(agent, "flush")
         assert [self._states(root) for root in self.roots] == [self._expected] * HOSTS
 
     def _list(self, agent: Agent) -> list[dict[str, Any]]:
