@@ -133,6 +133,12 @@ def test_a_chmod_may_stand_if_the_deletion_has_lost_to_an_edit_that_it_includes(
     assert told(make(271828364)) is None
 
 
+@pytest.mark.deep
+@pytest.mark.slow
+def test_a_restore_that_takes_the_version_of_a_lagging_peer_is_no_reissue():
+    assert told(make(271828316)) is None
+
+
 @pytest.mark.seeds(quick=1, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"

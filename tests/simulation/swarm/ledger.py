@@ -250,6 +250,10 @@ class Ledger:
         stands = host.store.index.get(entry.path)
         if entry.deleted and stands is not None and not stands.deleted and stands.version.covers(before.version):
             return  # a held deletion that has lost is written together with the winner
+        if (host.number, entry.path) in self._unversioned and any(
+            index.get(entry.path) == entry for index in self._other_indexes(host)
+        ):
+            return  # a restore has given the path up, and takes the version of a peer, which may lag
         is_own_write = entry.dot != before.dot and lineage(entry.dot[0]) == own
         if is_silent and before.look() == entry.look():
             if is_own_write and lineage(before.dot[0]) == own:
